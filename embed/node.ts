@@ -298,12 +298,13 @@ export async function createNodeWith<T>(
   if (typeof Map.prototype.getOrInsert !== 'function') {
     throw new DureError('unsupported', 'none', false, 'Dure needs Node.js 26 or later');
   }
-  const { config, space, database, deadlineMs, callsMax, retryBudget, acceptStorageLoss } = resolved;
+  const { config, space, database, deadlineMs, callsMax, retryBudget, acceptStorageLoss, newCluster } =
+    resolved;
   const emitter = new Emitter<NodeEvents>();
   const log = new DeduplicatingLog(new EventLog(resolved.log, emitter), new SystemClock());
   let running: NodeProcess;
   try {
-    running = await startNode(config, { log, acceptStorageLoss, isEmbedded: true, ...internals });
+    running = await startNode(config, { log, acceptStorageLoss, newCluster, isEmbedded: true, ...internals });
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
     throw new DureError('start-failed', 'none', false, error.message, error);

@@ -81,6 +81,13 @@ export interface NodeOptions<T> {
    * `ports.peer`, or its entry in `members`.
    */
   readonly join?: readonly string[];
+  /**
+   * For a node without `join` and other `members`. If true, it creates its cluster by itself, and no node can join it unless it has
+   * `memory`. If false, nodes can join it, and it creates a cluster only with `newCluster`. Default true.
+   */
+  readonly standalone?: boolean;
+  /** Creates a cluster although the node has `join` or is not standalone. Pass it only for the cluster's first start. Default false. */
+  readonly newCluster?: boolean;
   /** The host that other nodes connect to, for a single or joining node. Default 127.0.0.1. */
   readonly host?: string;
   /** The failure domain of a single or joining node. Default `default`. */
@@ -164,6 +171,7 @@ export interface ResolvedOptions<T> {
   readonly config: NodeConfig;
   readonly log: Log;
   readonly acceptStorageLoss: boolean;
+  readonly newCluster: boolean;
   readonly space: SpaceOptions<T>;
   readonly deadlineMs: number;
   readonly callsMax: number;
@@ -191,7 +199,7 @@ export function resolveOptions<T>(options: NodeOptions<T>): ResolvedOptions<T> {
     database = 0,
     ...rest
   } = options;
-  const { log, acceptStorageLoss, memory, dataDir, storage, members, ports, ...settings } = rest;
+  const { log, acceptStorageLoss, newCluster, memory, dataDir, storage, members, ports, ...settings } = rest;
   const errors: string[] = [];
   if ((memory === true) === (dataDir !== undefined)) {
     errors.push('expected either dataDir: a directory, or memory: true');
@@ -235,6 +243,7 @@ export function resolveOptions<T>(options: NodeOptions<T>): ResolvedOptions<T> {
     config,
     log: log ?? LOG_SILENT,
     acceptStorageLoss: acceptStorageLoss === true,
+    newCluster: newCluster === true,
     space: { codec: codec ?? jsonCodec<T>(), merge, consistency, ttlMs, repeatWrites },
     deadlineMs: deadlineMs ?? 5000,
     callsMax: callsMax ?? 16_384,

@@ -45,8 +45,9 @@ class GrowingCluster {
       join(this.directory, `n${number}`),
     ];
     for (const [name, port] of Object.entries(ports)) argv.push(`--ports-${name}`, `${port + number - 1}`);
-    if (number === 1) argv.push('--partitions', '64');
+    if (number === 1) argv.push('--partitions', '64', '--standalone', 'false');
     else argv.push('--join', `http://127.0.0.1:${ports.http}`);
+    if (this.running.length === 0) argv.push('--new-cluster');
     const started = new TestProcess(argv);
     this.running[number] = started;
     return started;

@@ -26,7 +26,7 @@ async function slotsName(nodes: HandStartedNodes, ...places: readonly number[]):
 describe('a change of address', () => {
   it('of a cluster that has grown by joins', async (test) => {
     const nodes = await nodesOf(test);
-    nodes.start('n1', nodes.at(0));
+    nodes.startFirst('n1', nodes.at(0));
     nodes.start('n2', nodes.at(1, 0));
     nodes.start('n3', nodes.at(2, 0));
     await nodes.steady(0, 1, 2);
@@ -97,7 +97,7 @@ describe('a change of address', () => {
 
   it('of all nodes of a cluster with its own CA, to another host too', async (test) => {
     const nodes = await nodesOf(test);
-    nodes.start('n1', { ...nodes.at(0), insecure: false });
+    nodes.startFirst('n1', { ...nodes.at(0), insecure: false });
     await nodes.steady(0);
     const token = await run([...DURE, 'node', 'token', '--node', nodes.http(0)]);
     nodes.start('n2', { ...nodes.at(1), join: [token.stdout.trim()] });

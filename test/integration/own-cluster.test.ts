@@ -16,39 +16,63 @@ async function nodesOf(test: TestContext): Promise<HandStartedNodes> {
 describe('a node that began alone, and has lost its disk', () => {
   it('in plain text', async (test) => {
     const nodes = await nodesOf(test);
+    const first = { ...nodes.at(0), standalone: false };
     nodes.start('n1', nodes.at(0));
-    nodes.start('n2', nodes.at(1, 0));
-    nodes.start('n3', nodes.at(2, 0));
-    await nodes.steady(0, 1, 2);
     await nodes.ask(0, 'SET', 'counter', '100');
+
+    await test.test('has admitted others only after it ceased to be standalone', async () => {
+      const { code, stderr } = await nodes.start('n2', nodes.at(1, 0)).finished();
+      assert.equal(code, 1);
+      assert.match(stderr, /n1 is standalone, so no node can join it.*Set "standalone: false" on n1/);
+      await nodes.stop('n1');
+      nodes.start('n1', first);
+      nodes.start('n2', nodes.at(1, 0));
+      nodes.start('n3', nodes.at(2, 0));
+      await nodes.steady(0, 1, 2);
+    });
 
     await test.test('rejoins through the members that dial it', async () => {
       await nodes.stop('n1');
       nodes.loseDisk('n1');
-      nodes.start('n1', nodes.at(0));
+      nodes.start('n1', first);
       await nodes.steady(0, 1, 2);
       assert.equal(await nodes.ask(0, 'INCR', 'counter'), 101);
+    });
+
+    await test.test('waits for them if they are down', async () => {
+      await nodes.stop('n1', 'n2', 'n3');
+      nodes.loseDisk('n1');
+      const waiting = nodes.start('n1', first);
+      await waiting.waitForOutput(/no member dials it.*--new-cluster/);
+      assert.doesNotMatch(waiting.stdout, /node-ready/);
+      nodes.start('n2', nodes.at(1, 0));
+      nodes.start('n3', nodes.at(2, 0));
+      await nodes.steady(0, 1, 2);
+      assert.equal(await nodes.ask(0, 'INCRBY', 'counter', '0'), 101);
     });
 
     const ownId = (await nodes.topology(0)).clusterId!;
     let otherId = '';
 
-    await test.test('founds a cluster of its own if they are down, and both sides then say so', async () => {
-      await nodes.stop('n1', 'n2', 'n3');
-      nodes.loseDisk('n1');
-      nodes.start('n1', nodes.at(0));
-      assert.equal(await nodes.ask(0, 'INCR', 'counter'), 1);
-      otherId = (await nodes.topology(0)).clusterId!;
-      nodes.start('n2', nodes.at(1, 0));
-      nodes.start('n3', nodes.at(2, 0));
-      for (const place of [0, 1]) {
-        await nodes.until(async () => {
-          const { code, stdout } = await nodes.status(place);
-          return code === 2 && stdout.includes(ownId) && stdout.includes(otherId);
-        }, `dure status at place ${place} names both clusters`);
-      }
-      assert.equal(await nodes.ask(1, 'INCR', 'counter'), 102);
-    });
+    await test.test(
+      'founds a cluster of its own with --new-cluster, and both sides then say so',
+      async () => {
+        await nodes.stop('n1', 'n2', 'n3');
+        nodes.loseDisk('n1');
+        nodes.startFirst('n1', first);
+        assert.equal(await nodes.ask(0, 'INCR', 'counter'), 1);
+        otherId = (await nodes.topology(0)).clusterId!;
+        nodes.start('n2', nodes.at(1, 0));
+        nodes.start('n3', nodes.at(2, 0));
+        for (const place of [0, 1]) {
+          await nodes.until(async () => {
+            const { code, stdout } = await nodes.status(place);
+            return code === 2 && stdout.includes(ownId) && stdout.includes(otherId);
+          }, `dure status at place ${place} names both clusters`);
+        }
+        assert.equal(await nodes.ask(1, 'INCR', 'counter'), 102);
+      },
+    );
 
     await test.test('then cannot join with that data, but does once it is empty', async () => {
       await nodes.stop('n1');
@@ -58,7 +82,7 @@ describe('a node that began alone, and has lost its disk', () => {
       assert.equal(code, 1);
       assert.match(stderr, new RegExp(`belongs to cluster ${otherId}, but n2 belongs to cluster ${ownId}`));
       nodes.loseDisk('n1');
-      nodes.start('n1', nodes.at(0));
+      nodes.start('n1', first);
       await nodes.steady(0, 1, 2);
       assert.equal(await nodes.ask(0, 'INCR', 'counter'), 103);
     });
@@ -66,9 +90,9 @@ describe('a node that began alone, and has lost its disk', () => {
 
   it('creates no second CA, and rejoins once the first is restored', async (test) => {
     const nodes = await nodesOf(test);
-    const first = { ...nodes.at(0), insecure: false };
+    const first = { ...nodes.at(0), insecure: false, standalone: false };
     const [peers, backup] = [join(nodes.directory, 'n1', 'peers'), join(nodes.directory, 'backup')];
-    await nodes.start('n1', first).waitForOutput(/node-ready/);
+    await nodes.startFirst('n1', first).waitForOutput(/node-ready/);
     const { stdout } = await run([...DURE, 'node', 'token', 'n2', '--node', nodes.http(0)]);
     nodes.start('n2', { ...nodes.at(1), join: [/dure-join-[\w-]+/.exec(stdout)![0]] });
     await nodes.steady(0, 1);

@@ -42,7 +42,7 @@ describe('a cluster that issues its own certificates', () => {
 
   it('is bootstrapped by one node, and admits another with a single-use token', async () => {
     base = await freePortBase(4);
-    start('n1', '--insecure', 'false', '--cluster-name', 'shop');
+    start('n1', '--insecure', 'false', '--cluster-name', 'shop', '--standalone', 'false', '--new-cluster');
     await ready('n1');
     const used = await token();
     start('n2', '--join', used);

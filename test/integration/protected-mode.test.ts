@@ -58,7 +58,8 @@ describe('protected mode', { skip: remote === '' && 'NO ADDRESS BEYOND LOOPBACK'
     const { cert, key } = writeCertificate(folder, await (await TestAuthority.make()).sign());
     // A listener on :: sees IPv4 clients at mapped addresses, such as ::ffff:127.0.0.1.
     const bind = addresses.some(({ address }) => address === '::1') ? ['--bind', '::'] : [];
-    first = start('n1', port, ...bind, '--tls-certificate-file', cert, '--tls-key-file', key);
+    const creating = ['--standalone', 'false', '--new-cluster'];
+    first = start('n1', port, ...bind, ...creating, '--tls-certificate-file', cert, '--tls-key-file', key);
     await first.waitForOutput(/node-ready/);
     await until(async () => (await ask(local, 'SET secret 42')).startsWith('+OK'), 'a write');
   });

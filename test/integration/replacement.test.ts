@@ -81,6 +81,7 @@ test('a node that was frozen for too long rejoins within its process, with its f
   await frozen!.waitForOutput(/node-rejoining/);
   await nodes.steady(0, 1, 2, 3);
   assert.equal(frozen!.ended, false);
+  await frozen!.waitForOutput(/old-store-deleted/);
   assert.equal((await nodes.topology(0)).members[3]!.weight, 0.5);
   assert.deepEqual(await valuesAt(nodes.respPort(3), ['key']), ['new']);
 });
@@ -88,8 +89,8 @@ test('a node that was frozen for too long rejoins within its process, with its f
 test('a node that began alone founds no second cluster when it returns with an empty disk', async (context) => {
   const nodes = await HandStartedNodes.open(4);
   context.after(() => nodes.close());
-  const alone = { ...nodes.at(0), limits };
-  const first = nodes.start('n1', alone);
+  const alone = { ...nodes.at(0), limits, standalone: false };
+  const first = nodes.startFirst('n1', alone);
   await nodes.steady(0);
   for (const at of [1, 2, 3]) nodes.start(`n${at + 1}`, { ...nodes.at(at, 0), limits });
   await nodes.steady(0, 1, 2, 3);

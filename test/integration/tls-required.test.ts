@@ -42,7 +42,9 @@ describe('a cluster that requires TLS', () => {
       ...tls,
       ...flags,
     };
-    const words = Object.entries(all).flatMap(([name, value]) => [`--${name}`, value]);
+    const words = Object.entries(all).flatMap(([name, value]) =>
+      value === '' ? `--${name}` : [`--${name}`, value],
+    );
     const node = new TestProcess([...DURE, 'start', ...words], { env });
     started.push(node);
     return node;
@@ -74,7 +76,7 @@ describe('a cluster that requires TLS', () => {
     const { cert, key } = writeCertificate(folder, await (await TestAuthority.make()).sign());
     tls = { 'tls-certificate-file': cert, 'tls-key-file': key, 'tls-required': 'true', insecure: 'false' };
     relay = await startRelay(base + 2000);
-    await start('n1', {}).waitForOutput(/node-ready/, timeoutMs);
+    await start('n1', { standalone: 'false', 'new-cluster': '' }).waitForOutput(/node-ready/, timeoutMs);
   });
   after(async () => {
     relay.close();

@@ -47,14 +47,19 @@ export class HandStartedNodes {
   }
 
   /** @param name the node's id, and the name of its data directory, unless the settings override them */
-  start(name: string, settings: object): TestProcess {
+  start(name: string, settings: object, ...flags: readonly string[]): TestProcess {
     const file = join(this.directory, `${name}.yaml`);
     const limits = { requestTimeoutMs: '20s' };
     const own = { nodeId: name, dataDir: join(this.directory, name), partitions: 16, limits };
     writeFileSync(file, JSON.stringify({ ...own, ...settings }));
-    const started = new TestProcess([...DURE, 'start', '--config', file]);
+    const started = new TestProcess([...DURE, 'start', '--config', file, ...flags]);
     this.#running.set(name, started);
     return started;
+  }
+
+  /** Starts a node that creates a cluster alone, which others may join. */
+  startFirst(name: string, settings: object): TestProcess {
+    return this.start(name, { ...settings, standalone: false }, '--new-cluster');
   }
 
   async stop(...names: readonly string[]): Promise<void> {

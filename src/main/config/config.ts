@@ -62,6 +62,8 @@ export interface NodeConfig {
   readonly isJoinHttps: boolean;
   /** Used to obtain a certificate from the cluster being joined. */
   readonly joinToken: JoinToken | undefined;
+  /** True if the node creates a cluster by itself whenever its directory is empty; see `src/main/process/standalone.ts`. */
+  readonly isStandalone: boolean;
   readonly partitions: number;
   /** The configured replication factor N. A cluster with fewer members keeps one replica on each. */
   readonly replicas: number;
@@ -410,6 +412,7 @@ function complete(
     respListenPort: self.respPort,
     members,
     join: values.join,
+    isStandalone: values.standalone && values.join.length === 0 && members.length === 1,
     partitions: values.partitions,
     replicas: values.replicas,
     sites: bootstrapSites(values, members),

@@ -460,6 +460,11 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
     [],
     'HTTP addresses of members (https:// requires TLS), or a join token (dure node token): used to join if this node is not yet in a cluster',
   ),
+  standalone: setting(
+    FLAG,
+    true,
+    'for a node without join and other members. true: it creates its cluster by itself, and no node can join it; false: nodes can join it, and it creates a cluster only with --new-cluster',
+  ),
   partitions: setting(
     {
       expected: 'a power of two from 1 to 16384',
@@ -517,7 +522,7 @@ const tree: { readonly [K in keyof RawConfig]: z.ZodType<RawConfig[K]> } = {
   insecure: optional(
     FLAG,
     'false, but true for a node without a certificate that listens on loopback',
-    'also accept and open plaintext peer connections; false: TLS only, even on loopback',
+    'also accept and open plaintext peer connections, and send passwords to members in plain text; false: TLS only, even on loopback',
   ),
   password: optional(
     SECRET,
@@ -683,6 +688,7 @@ export interface RawConfig {
   readonly tls: TlsConfig;
   readonly peers: PeersConfig;
   readonly insecure: boolean | undefined;
+  readonly standalone: boolean;
   readonly protectedMode: boolean;
   readonly password: string | undefined;
   readonly passwordFile: string | undefined;

@@ -87,7 +87,9 @@ export function writeNodeConfig(
   const { member, joined } = spec;
   if (!joined) {
     const bootstrapMembers = specs.filter((each) => !each.joined).map((each) => each.member);
-    return writeNodeFile(dataDir, member.id, bootstrapMembers, settings);
+    // A later run may add nodes.
+    const own = bootstrapMembers.length === 1 ? { standalone: false } : {};
+    return writeNodeFile(dataDir, member.id, bootstrapMembers, { ...settings, ...own });
   }
   const others = specs.filter((each) => each.member.id !== member.id);
   const addresses = others.map(({ member: { host, httpPort } }) => `http://${formatAddress(host, httpPort)}`);

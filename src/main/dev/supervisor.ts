@@ -17,6 +17,7 @@ import { lockOwner } from '../../adapters/storage/directory-lock.ts';
 import type { CallTls } from '../../http/client/call-tls.ts';
 import type { DevState, FaultAction } from '../../http/page/fault-injection.ts';
 import { EXIT } from '../exit-codes.ts';
+import { readMembersFile } from '../process/identity-file.ts';
 import { CLI_SCRIPT, describeExit, type NodeReport, terminate } from '../process/node-child.ts';
 import { type Child, ManagedChild } from './child-process.ts';
 import { commandOf, restartCommand } from './command-hints.ts';
@@ -68,6 +69,8 @@ export class Supervisor {
   readonly #children: ManagedChild[] = [];
   readonly #terminal: boolean = process.stdout.isTTY === true;
   #isStopping = false;
+  /** True while no other member can exist, so that a node without data may create the cluster. */
+  #isSingleNode = false;
   /** True once any node has been ready. */
   #hasStarted = false;
   readonly #failed: PromiseWithResolvers<void> = Promise.withResolvers();
@@ -123,6 +126,7 @@ export class Supervisor {
 
   /** Starts the cluster's existing nodes. */
   start(specs: readonly NodeSpec[]): void {
+    this.#isSingleNode = specs.length === 1 && !specs[0]!.joined;
     for (const spec of specs) this.#start(spec, specs, false);
     this.#writeFile();
   }
@@ -133,6 +137,7 @@ export class Supervisor {
     const specs = this.#children.map(({ spec }) => spec);
     const spec = nextNodeSpec(dataDir, specs, port);
     if (spec === undefined) throw new Error('no node ID is left for another node');
+    this.#isSingleNode = false;
     const child = this.#start(spec, [...this.children.map((each) => each.spec), spec], true);
     this.#writeFile();
     return child;
@@ -200,7 +205,9 @@ export class Supervisor {
     const environment = { ...this.#options.environment };
     if (this.#options.isPretty) environment.DURE_LOG_FORMAT ??= 'pretty';
     if (this.#terminal) environment.FORCE_COLOR ??= '1';
-    const subprocess = spawn(node.argv[0]!, node.argv.slice(1), {
+    const isNew = readMembersFile({ dataDir: dataOf(this.#options.dataDir, node.id) }) === undefined;
+    const flags = this.#isSingleNode && isNew ? ['--new-cluster'] : [];
+    const subprocess = spawn(node.argv[0]!, [...node.argv.slice(1), ...flags], {
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
       env: environment,
     });

@@ -132,7 +132,9 @@ export async function withNewCluster(config: NodeConfig, log: Log): Promise<Node
     warn('--new-cluster is ignored, because a member answers; remove it');
     return config;
   }
+  // Without `join`, the flag is the ordinary way to make the first start.
+  if (config.join.length > 0 || readMembersFile(config) !== undefined)
+    warn('--new-cluster: this node creates a cluster unless its database has one; omit the flag from now on');
   deleteMembersFile(config);
-  warn('--new-cluster: this node creates a cluster unless its database has one; omit the flag from now on');
   return { ...config, join: [], joinToken: undefined };
 }

@@ -5,28 +5,37 @@
  * node that began alone has no list at all. Those nodes still dial this one, at least every 0.8 s, also after they have replaced it. So it listens on its peer
  * port before it founds a cluster, creates a CA or writes `identity.json`, and then joins through whoever has called.
  *
- * If all former members are down too, it founds a cluster with a new id, which they refuse when they return.
+ * Former members may all be down too. So a node that others could have joined alone keeps waiting for them (`standalone.ts`).
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Caller, listenForCallers } from '../../adapters/net/caller-listener.ts';
 import type { PeerTls } from '../../adapters/net/peer-tls.ts';
 import { httpAddresses } from '../../base/address.ts';
+import type { Log } from '../../ports/log.ts';
 import { introductionOf } from '../../wire/handshake.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
+import { JOIN_TIMES } from './joining.ts';
 import { portError, StartError } from './start-error.ts';
 
 const listenMs = 1000;
 /** A caller that also allows plain text tries that at its second attempt. */
 const plainTextRetryMs = 1000;
 const pollMs = 20;
+const firstStartAdvice =
+  'If its cluster exists, start the other members: this node then rejoins. To create a cluster, start it once with --new-cluster';
 
 export interface FormerMembersOptions {
   readonly config: NodeConfig;
   readonly tls: PeerTls | undefined;
   /** False if the node would create a CA. It then trusts no caller. */
   readonly mayJoin: boolean;
+  /** False if only a caller lets the node start. */
+  readonly mayStartAlone: boolean;
+  readonly log: Log;
+  /** How long such a node waits for a caller, in milliseconds. For tests. */
+  readonly waitMsMax?: number;
   /** Ends the wait early, and frees the port. */
   readonly signal?: AbortSignal;
 }
@@ -34,11 +43,18 @@ export interface FormerMembersOptions {
 /**
  * Resolves with the HTTP addresses through which the node must join; with none if it may start from its configuration.
  *
- * @throws StartError if a former member runs, but the node cannot join through it
+ * @throws StartError if a former member runs, but the node cannot join through it; or if it needs a caller, and none dials
  */
 export async function listenForFormerMembers(options: FormerMembersOptions): Promise<string[]> {
-  const { config, mayJoin } = options;
-  const callers = await collectCallers(options);
+  const { config, mayJoin, mayStartAlone, log, signal, waitMsMax = JOIN_TIMES.noResponseMsMax } = options;
+  const endAt = performance.now() + waitMsMax;
+  let callers = await collectCallers(options);
+  for (let isFirst = true; callers.length === 0 && !mayStartAlone && !signal?.aborted; isFirst = false) {
+    const problems = `${config.nodeId} has no data and is not standalone, and no member dials it`;
+    if (performance.now() > endAt) throw new StartError(EXIT.failed, `${problems}.\n${firstStartAdvice}.`);
+    if (isFirst) log.write('warn', 'joining', { problems, action: firstStartAdvice });
+    callers = await collectCallers(options);
+  }
   // A listed member that has data prevents the founding, and brings this node up to date.
   if (callers.some((caller) => isListed(config, caller))) return [];
   const addresses = mayJoin ? callers.flatMap(httpAddressOf) : [];

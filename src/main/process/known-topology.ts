@@ -20,7 +20,8 @@ import type { Storage } from '../../ports/storage.ts';
 import { machineCountOf } from '../../ring/machines.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
-import { isReplaced, mayRejoin } from '../../topology/replacements.ts';
+import { processOf } from '../../topology/processes.ts';
+import { isReplaced } from '../../topology/replacements.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
 import { EXIT } from '../exit-codes.ts';
@@ -63,7 +64,8 @@ import {
   ownAnswers,
   storedIntroduction,
 } from './own-cluster.ts';
-import { awaitReplacement, MustRejoin } from './rejoining.ts';
+import { awaitReplacement, MustRejoin, rejoinObstacleOf } from './rejoining.ts';
+import { standaloneWarnings } from './standalone.ts';
 import { StartError } from './start-error.ts';
 
 export interface FindTopologyOptions {
@@ -125,7 +127,9 @@ export async function findTopology(options: FindTopologyOptions): Promise<KnownT
     await completeIdentity(config, storage).catch((error: unknown) => logCopyFailure(error, log));
   }
   if (topology === undefined) return known;
-  for (const warning of topologyWarnings(config, topology)) log.write('warn', 'config-warning', { warning });
+  const ofMachine = processOf(config.nodeId) === 1 ? standaloneWarnings(config, topology) : [];
+  for (const warning of [...topologyWarnings(config, topology), ...ofMachine])
+    log.write('warn', 'config-warning', { warning });
   if (hasDirectory) writeMembersFile(config, topology);
   return known;
 }
@@ -147,8 +151,9 @@ async function join(search: Search): Promise<KnownTopology> {
   const checkCluster = async (answer: MemberAnswer): Promise<void> => {
     checkJoinedCluster(search, answer);
     if (isReplaced(answer.topology, config.nodeId)) {
-      if (!mayRejoin(answer.topology, config.nodeId))
-        throw new JoinDeferredError('the cluster is still replacing this node');
+      const obstacle = rejoinObstacleOf(answer, config.nodeId);
+      if (obstacle !== undefined)
+        throw new JoinDeferredError(`the cluster has replaced this node, which waits for ${obstacle}`);
       if (own.kind !== 'empty') throw new MustRejoin(answer.topology);
     } else if (config.join.length === 0 && !answer.topology.has(config.nodeId))
       throw notMember(config, answer.topology);

@@ -137,8 +137,8 @@ function adviceOf(config: NodeConfig, hasDirectory: boolean): string[] {
     '  TLS, with a CA shared by all bootstrap nodes: peers.authorityFile and peers.authorityKeyFile. To create one:',
     '    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 7300 -subj /CN=dure \\',
     '      -keyout authority.key -out authority.crt',
-    '  TLS, with no files to copy: bootstrap the cluster with a single node, without members, and let the others join with',
-    '    a token ("dure node token").',
+    '  TLS, with no files to copy: start a single node, without members, with --standalone false --new-cluster, and let the',
+    '    others join with a token ("dure node token").',
     plainText,
   ];
 }

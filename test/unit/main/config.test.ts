@@ -189,6 +189,7 @@ limits: {requestTimeoutMs: 250ms, pairBytesMax: 1MiB}
       password: '1234',
       insecure: 'true',
       protectedMode: 'false',
+      standalone: 'false',
       'http.api': 'false',
       'http.hosts': 'dure.example, kv.internal',
       'http.origins': 'https://admin.example',

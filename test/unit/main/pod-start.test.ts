@@ -26,6 +26,8 @@ describe('a new pod', () => {
       nodeId: 'shop-0',
       dataDir: join(directory, 'shop-0'),
       ports: ports(0),
+      standalone: false,
+      newCluster: true,
     });
     let joined: EmbeddedNode<unknown> | undefined;
     try {

@@ -120,6 +120,20 @@ describe('the disk of another cluster', () => {
     assertUntouched(cluster);
   });
 
+  test('and an empty member that reaches nothing else answer no request together', () => {
+    const { cluster, foreign, foreignId } = productionAndStaging();
+    cluster.kill('n1');
+    restartWith(cluster, 'n3', foreign);
+    restartWith(cluster, 'n2');
+    advanceUntil(cluster, () => cluster.node('n2').cluster.id === foreignId);
+    cluster.advance(30_000, 100);
+    for (const id of ['n2', 'n3']) {
+      assert.notEqual(outcomeOf(cluster, cluster.write(id, 'order', 'lost')), 'ok', id);
+      for (const key of ['order', 'fixture'])
+        assert.notEqual(outcomeOf(cluster, cluster.read(id, key)), 'ok', `${key} at ${id}`);
+    }
+  });
+
   test('is refused if it has no id either', () => {
     const { cluster, foreign } = productionAndStaging();
     const former = new Map([...foreign].filter(([key]) => key !== stateKey && key !== affiliationKey));
