@@ -121,6 +121,21 @@ describe('Helm against an API server', { skip: skipWithoutApiServer() }, () => {
     assert.match(await refusalOf(upgrade('shop', '')), /shop-generated-ca was deleted/);
   });
 
+  test('the documented steps give every pod a new password', async (context) => {
+    context.after(() => sh('helm uninstall shop -n data && kubectl -n data delete secret shop-generated-ca'));
+    await install(
+      'shop',
+      'deploy/helm/dure',
+      '--set autoscaler.enabled=true,backup.enabled=true,backup.s3.url=s3://b',
+    );
+    await sh("printf '새 비밀번호' > password");
+    assert.deepEqual(await follow(commandsUnder('Changing the password'), () => ({})), [{ restarts: true }]);
+    const workloads = await sh(
+      'kubectl -n data get statefulset/shop deploy/shop-autoscaler cronjob/shop-backup -o json',
+    );
+    assert.deepEqual(workloads.match(/shop-[\w-]*password[\w-]*/g), Array(3).fill('shop-password-2'));
+  });
+
   test('an upgrade does not replace the secrets of a release by generated ones', async () => {
     await install('own', releasedChart, '--set password.secretName=login,peers.secretName=ca');
     assert.match(

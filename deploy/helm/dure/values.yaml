@@ -11,7 +11,8 @@ imagePullSecrets: []
 fullnameOverride: ""
 
 # Number of bootstrap nodes: pods 0 to founders - 1 create the cluster, and later pods join it. Fixed at installation,
-# and also the minimum cluster size. Must be 1 with zone.fromPodLabel.
+# and also the minimum cluster size. Must be 1 with zone.fromPodLabel. With 1, the pod creates the cluster only on a
+# command that the installation prints, unless config.standalone is true, which lets no other pod join.
 founders: 3
 # Number of pods. Empty: keep the current number (founders at installation). Set it to scale manually; leave it empty
 # with the autoscaler. Where Helm cannot query the cluster ("helm template", and so Argo CD), empty always means
@@ -45,7 +46,7 @@ peers:
     key: authority.key
 
 # TLS for Redis and HTTP clients: a secret with tls.crt, tls.key and ca.crt, as cert-manager creates it. It is mounted at
-# /etc/dure-tls. Plain text is accepted too, until config.tls.required is true; only then is ca.crt needed.
+# /etc/dure-tls. Plain text is accepted too, until config.tls.required is true.
 tls:
   secretName: ""
 
@@ -138,6 +139,7 @@ disruptionBudget:
   maxUnavailable: 1
 
 service:
+  # NodePort and LoadBalancer need tls.secretName and config.tls.required.
   type: ClusterIP
   annotations: {}
 
@@ -188,6 +190,8 @@ backup:
     url: ""
     # The URL of an S3-compatible server. Empty: AWS.
     endpoint: ""
+    # Allow an http:// endpoint, to which the data and the password hashes travel in plain text.
+    allowHttp: false
     # "path" or "virtual": whether requests name the bucket in the path or in the host name. Empty: path with an endpoint.
     addressing: ""
     region: ""

@@ -314,12 +314,55 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
       const keys = secret && (secret.items?.map(({ key }) => key) ?? 'all');
       return [containers[0]!.env?.map(({ name }) => name), keys];
     };
-    assert.deepEqual(tlsOf({ required: false }), [['DURE_PASSWORD'], undefined]);
+    assert.deepEqual(tlsOf({ required: false }), [
+      ['DURE_PEERS_AUTHORITY_FILE', 'NODE_EXTRA_CA_CERTS', 'DURE_PASSWORD'],
+      ['ca.crt'],
+    ]);
     assert.deepEqual(tlsOf({ required: true }), [['DURE_TLS_AUTHORITY_FILE', 'DURE_PASSWORD'], ['ca.crt']]);
     assert.deepEqual(tlsOf({ required: true, clientAuthorityFile: '/etc/dure-tls/ca.crt' }), [
       ['DURE_TLS_AUTHORITY_FILE', 'DURE_TLS_CERTIFICATE_FILE', 'DURE_TLS_KEY_FILE', 'DURE_PASSWORD'],
       'all',
     ]);
+  });
+
+  test('by default, the autoscaler and the backups verify the nodes by the peer CA, and do not get its key', () => {
+    const values = { autoscaler: { enabled: true }, backup: toVolume };
+    const manifests = render(values);
+    const { spec } = one<client.V1CronJob>(manifests, 'CronJob', 'shop-backup');
+    for (const pod of [
+      podOf(manifests, 'Deployment', 'shop-autoscaler'),
+      spec!.jobTemplate.spec!.template.spec!,
+    ]) {
+      const container = (pod.initContainers ?? pod.containers)[0]!;
+      const { DURE_PEERS_AUTHORITY_FILE, DURE_INSECURE } = variablesOf(container);
+      assert.deepEqual(
+        [DURE_PEERS_AUTHORITY_FILE, DURE_INSECURE],
+        ['/etc/dure-peers/authority.crt', undefined],
+      );
+      assert.equal(
+        container.volumeMounts!.find(({ name }) => name === 'peers')!.mountPath,
+        '/etc/dure-peers',
+      );
+      assert.deepEqual(pod.volumes!.find(({ name }) => name === 'peers')!.secret!.items, [
+        { key: 'authority.crt', path: 'authority.crt' },
+      ]);
+    }
+    assert.equal(
+      variablesOf(backupJob({ ...values, config: { insecure: true } }).steps[0]!).DURE_INSECURE,
+      'true',
+    );
+  });
+
+  test('nothing leaves the Kubernetes cluster in plain text unasked', () => {
+    for (const type of ['NodePort', 'LoadBalancer']) {
+      for (const values of [{}, withTls({ required: false })])
+        assert.throws(() => render({ ...values, service: { type } }), /need TLS: set tls\.secretName/);
+      render({ ...withTls({ required: true }), service: { type } });
+    }
+    const s3 = { url: 's3://bucket/shop', endpoint: 'http://minio:9000' };
+    assert.throws(() => render({ backup: { enabled: true, s3 } }), /backup\.s3\.allowHttp=true/);
+    for (const step of backupJob({ backup: { enabled: true, s3: { ...s3, allowHttp: true } } }).steps)
+      assert.equal(variablesOf(step).AWS_ALLOW_HTTP, 'true');
   });
 
   test("the start script bootstraps or joins by the pod's ordinal, and ignores an empty zone", () => {
@@ -333,7 +376,13 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
       extra: { ip?: string; isRestart?: true } = {},
     ): string => {
       const file = join(directory, 'start.sh');
-      writeFileSync(file, text.replaceAll('/tmp/', `${directory}/`).replaceAll('/etc/dure', directory));
+      writeFileSync(
+        file,
+        text
+          .replaceAll('/tmp/', `${directory}/`)
+          .replaceAll('/etc/dure', directory)
+          .replaceAll('/data/', `${directory}/`),
+      );
       writeFileSync(join(directory, 'common.yaml'), 'a: 1\n');
       writeFileSync(join(directory, 'founders.yaml'), 'members: []\n');
       // A restarted container finds the file that the previous one left in the pod.
@@ -344,7 +393,7 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
       writeFileSync(join(directory, 'node'), '#!/bin/sh\nexit 1\n', { mode: 0o755 });
       const { ip = '10.1.0.7' } = extra;
       const env = { PATH: `${directory}:${process.env.PATH}`, POD_NAME: pod, DURE_ZONE: zone, POD_IP: ip };
-      const output = execFileSync('/bin/sh', [file], { env, encoding: 'utf8' });
+      const output = execFileSync('/bin/sh', [file], { env, encoding: 'utf8', timeout: 20_000 });
       return (
         output.replaceAll(directory, '').trim() +
         readFileSync(join(directory, 'node.yaml'), 'utf8').replaceAll('\n', ';')
@@ -369,7 +418,16 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     assert.match(run(three, 'shop-10', 'b', { isRestart: true }), joins);
     assert.match(run(three, 'shop-2', '', { ip: 'fd00::7' }), /\|bind=::a: 1;/);
     const single = script(everything);
-    assert.equal(run(single, 'shop-0', 'b'), 'start --config /node.yaml|join=|zone=ba: 1;');
+    // The operator's command takes effect during the first pause.
+    writeFileSync(join(directory, 'sleep'), `#!/bin/sh\ntouch ${directory}/new-cluster\n`, { mode: 0o755 });
+    const created =
+      /^The volume is empty.* touch \/new-cluster\nstart --config \/node\.yaml --new-cluster\|join=\|/;
+    assert.match(run(single, 'shop-0', 'b'), created);
+    assert.match(run(single, 'shop-0', 'b', { isRestart: true }), created, 'the command counts once');
+    const alone = 'start --config /node.yaml|join=|zone=ba: 1;';
+    assert.equal(run(script({ founders: 1, config: { standalone: true } }), 'shop-0', 'b'), alone);
+    writeFileSync(join(directory, 'identity.json'), '{}');
+    assert.equal(run(single, 'shop-0', 'b'), alone);
     assert.match(
       run(single, 'shop-1', 'b', { isRestart: true }),
       /join=shop-0\.shop-nodes\.data\.svc:8371\|/,
@@ -531,11 +589,16 @@ describe('the Helm chart', { skip: skipWithout('helm') }, () => {
     ] as const)
       assert.deepEqual(command.parseOptions([...args]), { operands: ['s3://bucket/shop'], unknown: [] });
     const shared = { TMPDIR: '/tmp', AWS_ENDPOINT_URL: 'https://s3.example', AWS_REGION: 'eu' };
-    assert.deepEqual(steps.map(variablesOf), [{ ...shared, DURE_PASSWORD: 'dure-password' }, shared]);
-    for (const { envFrom, volumeMounts } of steps) {
-      assert.deepEqual(envFrom, [{ secretRef: { name: 'shop-s3' } }]);
-      assert.deepEqual(volumeMounts, [{ name: 'scratch', mountPath: '/tmp' }]);
-    }
+    const login = {
+      DURE_PASSWORD: 'dure-password',
+      DURE_PEERS_AUTHORITY_FILE: '/etc/dure-peers/authority.crt',
+    };
+    assert.deepEqual(steps.map(variablesOf), [{ ...shared, ...login }, shared]);
+    for (const { envFrom } of steps) assert.deepEqual(envFrom, [{ secretRef: { name: 'shop-s3' } }]);
+    assert.deepEqual(
+      steps.map(({ volumeMounts }) => volumeMounts!.map(({ mountPath }) => mountPath)),
+      [['/tmp', '/etc/dure-peers'], ['/tmp']],
+    );
     const manifests = render(everything);
     const labels = job.jobTemplate.spec!.template.metadata!.labels!;
     const matches = (selector: object): boolean =>

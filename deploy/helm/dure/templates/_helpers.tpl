@@ -93,10 +93,77 @@ change in a running pod, so they always match its volumes.
   value: /etc/dure-tls/tls.key
 {{- end -}}
 
-{{- /* With this variable commands use HTTPS only, so it must wait until all nodes have a certificate. */ -}}
-{{- define "dure.tlsAuthorityEnv" -}}
+{{- /*
+The variables with which "dure" commands verify the nodes, since they send no password in plain text. DURE_TLS_AUTHORITY_FILE allows
+HTTPS only, so it must wait until all nodes have that certificate. Until then a node presents either that or its peer certificate.
+*/ -}}
+{{- define "dure.trustEnv" -}}
+{{- if include "dure.tlsRequired" . }}
 - name: DURE_TLS_AUTHORITY_FILE
   value: /etc/dure-tls/ca.crt
+{{- else if eq (toString (.Values.config).insecure) "true" }}
+- name: DURE_INSECURE
+  value: "true"
+{{- else }}
+{{- if include "dure.peersSecret" . }}
+- name: DURE_PEERS_AUTHORITY_FILE
+  value: {{ (include "dure.config" . | fromYaml).peers.authorityFile }}
+{{- end }}
+{{- if (.Values.tls).secretName }}
+- name: NODE_EXTRA_CA_CERTS
+  value: /etc/dure-tls/ca.crt
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- /* The TLS variables, mounts and volumes of the autoscaler and the backup jobs. They get no private key that they do not need. */ -}}
+{{- define "dure.callerEnv" -}}
+{{- include "dure.trustEnv" . }}
+{{- if and (.Values.tls).secretName ((.Values.config).tls).clientAuthorityFile }}
+{{ include "dure.tlsCertificateEnv" . }}
+{{- end }}
+{{- end -}}
+
+{{- define "dure.callerMounts" -}}
+{{- range include "dure.callerVolumes" . | fromYamlArray }}
+- name: {{ .name }}
+  mountPath: /etc/dure-{{ .name }}
+  readOnly: true
+{{- end }}
+{{- end -}}
+
+{{- define "dure.callerVolumes" -}}
+{{- with (.Values.tls).secretName }}
+- name: tls
+  secret:
+    secretName: {{ . }}
+    defaultMode: 0440
+    {{- if not (($.Values.config).tls).clientAuthorityFile }}
+    optional: {{ empty (include "dure.tlsRequired" $) }}
+    items:
+      - key: ca.crt
+        path: ca.crt
+    {{- end }}
+{{- end }}
+{{- if contains "DURE_PEERS_AUTHORITY_FILE" (include "dure.trustEnv" .) }}
+{{- $key := default "authority.crt" ((.Values.peers).secretKeys).certificate }}
+- name: peers
+  secret:
+    secretName: {{ include "dure.peersSecret" . }}
+    defaultMode: 0440
+    items:
+      - key: {{ $key }}
+        path: {{ $key }}
+{{- end }}
+{{- end -}}
+
+{{- /* Not empty if pod 0 starts alone, and other pods may join it. */ -}}
+{{- define "dure.growsFromOne" -}}
+{{- if and (eq (int .Values.founders) 1) (not (.Values.site).join) (ne (toString (.Values.config).standalone) "true") -}}true{{- end -}}
+{{- end -}}
+
+{{- define "dure.newClusterCommand" -}}
+kubectl -n {{ .Release.Namespace }} exec {{ include "dure.name" . }}-0 -- touch /tmp/new-cluster
 {{- end -}}
 
 {{- /* The StatefulSet's access modes. Takes "root" and "existing", the installed StatefulSet. */ -}}
@@ -134,6 +201,15 @@ never
 {{- end -}}
 {{- if and $tls.required (not (.Values.tls).secretName) (not $tls.certificateFile) -}}
 {{- fail "config.tls.required needs a certificate: set tls.secretName" -}}
+{{- end -}}
+{{- if and (ne .Values.service.type "ClusterIP") (ne (toString $tls.required) "true") -}}
+{{- fail (printf "a service of type %s is reachable from outside the Kubernetes cluster, so passwords and data need TLS: set tls.secretName and config.tls.required=true. See \"TLS for clients\" in docs/operating/kubernetes.md" .Values.service.type) -}}
+{{- end -}}
+{{- if and (or .Values.autoscaler.enabled (.Values.backup).enabled) (.Values.config).peers (not $tls.certificateFile) (not (include "dure.trustEnv" .)) -}}
+{{- fail "the autoscaler and the backup jobs send a password only to nodes that they can verify, and they lack the files of config.peers: set peers.secretName instead, or tls.secretName" -}}
+{{- end -}}
+{{- if and (eq (toString (.Values.config).standalone) "true") (or (gt (int .Values.founders) 1) (gt (int .Values.nodes) 1) .Values.autoscaler.enabled) -}}
+{{- fail "config.standalone=true is for a single pod, with founders=1. To add pods, first upgrade with --set config.standalone=false" -}}
 {{- end -}}
 {{- if and (.Values.peers).secretName (.Values.config).peers -}}
 {{- fail "peers.secretName provides config.peers: set only one of them" -}}

@@ -1,7 +1,5 @@
 {{- if .Values.autoscaler.enabled }}
 {{- $passwordSecret := include "dure.passwordSecret" . }}
-{{- $usesTls := include "dure.tlsRequired" . }}
-{{- $needsCertificate := and $usesTls ((.Values.config).tls).clientAuthorityFile }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -66,14 +64,8 @@ spec:
             {{- if .Values.autoscaler.dryRun }}
             - --dry-run
             {{- end }}
-          {{- if or $passwordSecret $usesTls }}
           env:
-            {{- if $usesTls }}
-            {{- include "dure.tlsAuthorityEnv" . | nindent 12 }}
-            {{- end }}
-            {{- if $needsCertificate }}
-            {{- include "dure.tlsCertificateEnv" . | nindent 12 }}
-            {{- end }}
+            {{- include "dure.callerEnv" . | indent 12 }}
             {{- if $passwordSecret }}
             - name: DURE_PASSWORD
               valueFrom:
@@ -81,7 +73,6 @@ spec:
                   name: {{ $passwordSecret }}
                   key: {{ .Values.password.secretKey }}
             {{- end }}
-          {{- end }}
           ports:
             - name: http
               containerPort: {{ .Values.autoscaler.port }}
@@ -102,23 +93,9 @@ spec:
             - name: settings
               mountPath: /etc/dure
               readOnly: true
-            {{- if $usesTls }}
-            - name: tls
-              mountPath: /etc/dure-tls
-              readOnly: true
-            {{- end }}
+            {{- include "dure.callerMounts" . | indent 12 }}
       volumes:
-        {{- if $usesTls }}
-        - name: tls
-          secret:
-            secretName: {{ .Values.tls.secretName }}
-            defaultMode: 0440
-            {{- if not $needsCertificate }}
-            items:
-              - key: ca.crt
-                path: ca.crt
-            {{- end }}
-        {{- end }}
+        {{- include "dure.callerVolumes" . | indent 8 }}
         - name: settings
           configMap:
             name: {{ include "dure.name" . }}-autoscaler

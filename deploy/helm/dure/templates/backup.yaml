@@ -3,8 +3,6 @@
 {{- $name := printf "%s-backup" (include "dure.name" . | trunc 45 | trimSuffix "-") }}
 {{- $s3 := default (dict) $backup.s3 }}
 {{- $destination := default "/backups" $s3.url }}
-{{- $usesTls := include "dure.tlsRequired" . }}
-{{- $needsCertificate := and $usesTls ((.Values.config).tls).clientAuthorityFile }}
 {{- $clusterPassword := dict "secretName" (include "dure.passwordSecret" .) "secretKey" .Values.password.secretKey }}
 {{- $password := ternary $backup.password $clusterPassword (not (empty $backup.user)) }}
 {{- if eq (empty $s3.url) (empty $backup.volume) }}
@@ -12,6 +10,9 @@
 {{- end }}
 {{- if ne (empty $backup.user) (empty ($backup.password).secretName) }}
 {{- fail "backup.user and backup.password.secretName must be set together" }}
+{{- end }}
+{{- if and (hasPrefix "http://" (toString $s3.endpoint)) (not $s3.allowHttp) }}
+{{- fail "backup.s3.endpoint uses http://, so the data and the password hashes would cross the network in plain text: use https://, or set backup.s3.allowHttp=true" }}
 {{- end }}
 {{- $node := printf "--node=%s.%s.svc:%d" (include "dure.name" .) .Release.Namespace (int .Values.ports.http) }}
 {{- $login := ternary (list $node) (list $node (printf "--user=%v" $backup.user)) (empty $backup.user) }}
@@ -98,11 +99,12 @@ spec:
                 - name: AWS_REGION
                   value: {{ . | quote }}
                 {{- end }}
-                {{- if and $logsIn $usesTls }}
-                {{- include "dure.tlsAuthorityEnv" $ | nindent 16 }}
+                {{- if $s3.allowHttp }}
+                - name: AWS_ALLOW_HTTP
+                  value: "true"
                 {{- end }}
-                {{- if and $logsIn $needsCertificate }}
-                {{- include "dure.tlsCertificateEnv" $ | nindent 16 }}
+                {{- if $logsIn }}
+                {{- include "dure.callerEnv" $ | indent 16 }}
                 {{- end }}
                 {{- if and $logsIn $password.secretName }}
                 - name: DURE_PASSWORD
@@ -126,10 +128,8 @@ spec:
                 - name: backups
                   mountPath: /backups
                 {{- end }}
-                {{- if and $logsIn $usesTls }}
-                - name: tls
-                  mountPath: /etc/dure-tls
-                  readOnly: true
+                {{- if $logsIn }}
+                {{- include "dure.callerMounts" $ | indent 16 }}
                 {{- end }}
           {{- end }}
           volumes:
@@ -139,17 +139,7 @@ spec:
             - name: backups
               {{- toYaml . | nindent 14 }}
             {{- end }}
-            {{- if $usesTls }}
-            - name: tls
-              secret:
-                secretName: {{ .Values.tls.secretName }}
-                defaultMode: 0440
-                {{- if not $needsCertificate }}
-                items:
-                  - key: ca.crt
-                    path: ca.crt
-                {{- end }}
-            {{- end }}
+            {{- include "dure.callerVolumes" . | indent 12 }}
 {{- end }}
 {{- end }}
 {{- end }}

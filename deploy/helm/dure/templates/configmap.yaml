@@ -45,6 +45,7 @@ data:
     [ -n "${DURE_ZONE:-}" ] || unset DURE_ZONE
     # In a pod with an IPv6 address, this binds all addresses, including 127.0.0.1.
     case "${POD_IP:-}" in *:*) export DURE_BIND="::" ;; esac
+    flags=
     new=true
     [ ! -e /tmp/node.yaml ] || new=false
     cp /etc/dure/common.yaml /tmp/node.yaml
@@ -57,12 +58,29 @@ data:
       export DURE_JOIN="{{ join "," .Values.site.join }}"
       {{- else if gt (int .Values.founders) 1 }}
       cat /etc/dure/founders.yaml >> /tmp/node.yaml
-      {{- else }}
-      # A bootstrap node that lost its disk must not create a second cluster: it asks a neighbouring pod.
+      {{- else if include "dure.growsFromOne" . }}
+      # An empty volume may be a lost one, so this pod creates a cluster only when it is told to. Otherwise it joins through its neighbour.
+      export DURE_STANDALONE=false
       next="{{ include "dure.host" (dict "root" $root "ordinal" 1) }}:{{ .Values.ports.http }}"
-      if [ ! -e /data/identity.json ] && node -e 'fetch(process.argv[1], { signal: AbortSignal.timeout(3000) }).then(() => process.exit(0), () => process.exit(1))' "http://$next/health/live"; then
-        export DURE_JOIN="$next"
-      fi
+      until [ -e /data/identity.json ] || [ -e /data/members.json ]; do
+        if node -e 'fetch(process.argv[1], { signal: AbortSignal.timeout(3000) }).then(() => process.exit(0), () => process.exit(1))' "http://$next/health/live"; then
+          export DURE_JOIN="$next"
+          break
+        fi
+        {{- if eq (include "dure.dataLostOn" .) "stop" }}
+        # These storage settings keep nothing across a stop of all pods.
+        touch /tmp/new-cluster
+        {{- end }}
+        if [ -e /tmp/new-cluster ]; then
+          rm /tmp/new-cluster
+          flags=--new-cluster
+          break
+        fi
+        echo "The volume is empty, and no other pod answers. To create a new cluster: {{ include "dure.newClusterCommand" . }}"
+        sleep 3
+      done
+      {{- else }}
+      export DURE_STANDALONE=true
       {{- end }}
     fi
     {{- with (.Values.site).name }}
@@ -70,7 +88,7 @@ data:
     {{- end }}
     # A node exits within 8 s of SIGTERM unless it is hung, and Kubernetes would then wait for the whole grace period.
     # Nothing in a container can kill its process 1, so this script keeps that role.
-    dure start --config /tmp/node.yaml &
+    dure start --config /tmp/node.yaml $flags &
     node=$!
     trap 'kill "$node"; { sleep 10; kill -KILL "$node"; } & wait "$node"; exit $?' TERM
     wait "$node"

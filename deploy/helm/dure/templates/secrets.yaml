@@ -15,6 +15,7 @@ metadata:
     # The volumes outlive the release too, and the next installation needs both.
     helm.sh/resource-policy: keep
 # "helm template" generates other values each time. The API server refuses them, or they would split the cluster.
+# A password is rotated by naming another secret, which also restarts the pods that use it.
 immutable: true
 data:
   {{- with lookup "v1" "Secret" $.Release.Namespace $name }}

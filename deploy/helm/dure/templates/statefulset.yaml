@@ -119,9 +119,7 @@ spec:
             {{- if (.Values.tls).secretName }}
             {{- include "dure.tlsCertificateEnv" . | nindent 12 }}
             {{- end }}
-            {{- if include "dure.tlsRequired" . }}
-            {{- include "dure.tlsAuthorityEnv" . | nindent 12 }}
-            {{- end }}
+            {{- include "dure.trustEnv" . | indent 12 }}
           ports:
             - name: resp
               containerPort: {{ .Values.ports.resp }}
