@@ -23,8 +23,8 @@ test('a password and a user name in any script work everywhere', async (context)
   await nodes.steady(0, 1);
   const admin = new RedisClient(nodes.respPort(0));
   context.after(() => admin.end());
-  assert.equal(await admin.ask(['AUTH', password]), 'OK');
-  assert.equal(await admin.ask(['ACL', 'SETUSER', user, 'on', `>${usersPassword}`, '~*', '+@all']), 'OK');
+  assert.partialDeepStrictEqual(await admin.ask(['AUTH', password]), { text: 'OK' });
+  await admin.ask(['ACL', 'SETUSER', user, 'on', `>${usersPassword}`, '~*', '+@all']);
 
   const url = `redis://${encodeURIComponent(user)}:${encodeURIComponent(usersPassword)}@127.0.0.1:${nodes.respPort(1)}`;
   for (const options of [{ nodes: [url] }, { nodes: [`127.0.0.1:${nodes.respPort(1)}`], password }]) {

@@ -61,6 +61,19 @@ describe('a cluster that issues its own certificates', () => {
     await until(() => /join-rejected/.test(nodes.get('n1')!.stdout), 'the rejection is logged');
   });
 
+  it('presents the peer certificates to a command that needs TLS, over HTTP and Redis', async () => {
+    const tls = ['--tls-authority-file', join(folder, 'n1', 'peers', 'authority.crt')];
+    const { code, stderr } = await run([
+      ...DURE,
+      'backup',
+      join(folder, 'backups'),
+      '--node',
+      http('n1'),
+      ...tls,
+    ]);
+    assert.equal(code, 0, stderr);
+  });
+
   it('rejects a node without a certificate', async () => {
     const plain = start('n3', '--cluster-name', 'shop', '--join', `http://${http('n1')}`);
     const { code, stderr } = await plain.finished(60_000);
