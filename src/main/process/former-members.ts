@@ -34,8 +34,6 @@ export interface FormerMembersOptions {
   /** False if only a caller lets the node start. */
   readonly mayStartAlone: boolean;
   readonly log: Log;
-  /** How long such a node waits for a caller, in milliseconds. For tests. */
-  readonly waitMsMax?: number;
   /** Ends the wait early, and frees the port. */
   readonly signal?: AbortSignal;
 }
@@ -46,8 +44,8 @@ export interface FormerMembersOptions {
  * @throws StartError if a former member runs, but the node cannot join through it; or if it needs a caller, and none dials
  */
 export async function listenForFormerMembers(options: FormerMembersOptions): Promise<string[]> {
-  const { config, mayJoin, mayStartAlone, log, signal, waitMsMax = JOIN_TIMES.noResponseMsMax } = options;
-  const endAt = performance.now() + waitMsMax;
+  const { config, mayJoin, mayStartAlone, log, signal } = options;
+  const endAt = performance.now() + JOIN_TIMES.noResponseMsMax;
   let callers = await collectCallers(options);
   for (let isFirst = true; callers.length === 0 && !mayStartAlone && !signal?.aborted; isFirst = false) {
     const problems = `${config.nodeId} has no data and is not standalone, and no member dials it`;

@@ -122,6 +122,7 @@ describe('the disk of another cluster', () => {
 
   test('and an empty member that reaches nothing else answer no request together', () => {
     const { cluster, foreign, foreignId } = productionAndStaging();
+    assert.equal(outcomeOf(cluster, cluster.read('n2', 'order')), 'ok');
     cluster.kill('n1');
     restartWith(cluster, 'n3', foreign);
     restartWith(cluster, 'n2');
