@@ -98,7 +98,7 @@ function startCommand(): Command {
   );
   command.option(
     '--new-cluster',
-    'create a cluster despite join, after every member has lost its data (use once, on one node)',
+    'create a cluster despite join or standalone: false (use once, on one node)',
   );
   addSettings(command, nodeSettings);
   return command.action(

@@ -27,7 +27,7 @@ interface Credentials {
   readonly password: Uint8Array;
 }
 
-function credentialsOf(authorization: string): Credentials | undefined {
+function credentialsOf(authorization: string, users: AccessContext['users']): Credentials | undefined {
   const [, scheme = '', credentials = ''] = /^(\w+) +(.+)$/.exec(authorization) ?? [];
   if (scheme.toLowerCase() === 'bearer') {
     return { name: DEFAULT_USER, password: Buffer.from(credentials, 'latin1') };
@@ -36,7 +36,9 @@ function credentialsOf(authorization: string): Credentials | undefined {
   const pair = Buffer.from(credentials, 'base64');
   const colon = pair.indexOf(0x3a);
   if (colon < 0) return undefined;
-  const name = byteString(pair.subarray(0, colon));
+  // `Basic` cannot carry a colon in a name, so clients send it as `%3A`.
+  const sent = byteString(pair.subarray(0, colon));
+  const name = users.find(sent) === undefined ? sent.replaceAll('%3A', ':') : sent;
   return { name: name === '' ? DEFAULT_USER : name, password: pair.subarray(colon + 1) };
 }
 
@@ -178,7 +180,7 @@ export class Authenticator {
     if (this.#access === undefined) return OWNER;
     const { users } = this.#access;
     const { authorization = '' } = headers;
-    const credentials = authorization === '' ? undefined : credentialsOf(authorization);
+    const credentials = authorization === '' ? undefined : credentialsOf(authorization, users);
     const isKnownUser = credentials !== undefined && users.find(credentials.name) !== undefined;
     if (!isKnownUser && users.default.isOpen) return users.default;
     if (credentials === undefined) return undefined;

@@ -45,6 +45,7 @@ export function importCommand(): Command {
       '--source-tls-authority-file <file>',
       'verify the source against the CA certificates in this file',
     )
+    .option('--source-insecure', 'send the password in plain text to a redis:// source on another machine')
     .option('--source-tls-certificate-file <file>', 'client certificate for the source')
     .option('--source-tls-key-file <file>', 'private key of that certificate');
   return addSeedOptions(command)
@@ -71,6 +72,7 @@ export function importOptionsOf(
       authorityFile: text('sourceTlsAuthorityFile'),
       certificateFile: text('sourceTlsCertificateFile'),
       keyFile: text('sourceTlsKeyFile'),
+      isInsecure: given.sourceInsecure === true,
     },
     seeds: { ...seedOptionsOf(given), environment },
     mode: given.check ? 'check' : given.follow ? 'follow' : 'copy',

@@ -65,6 +65,14 @@ export function addSeedOptions(command: Command): Command {
     .addOption(tlsOption('certificate', 'client certificate, for nodes that require one'))
     .addOption(tlsOption('key', 'private key of the client certificate'))
     .option(
+      '--peers-authority-file <file>',
+      "the cluster's own CA, for nodes without a certificate for clients (default: DURE_PEERS_AUTHORITY_FILE)",
+    )
+    .option(
+      '--insecure',
+      'send passwords and data to other machines in plain text (default: DURE_INSECURE=true)',
+    )
+    .option(
       '--data-dir <directory>',
       'data directory of "dure dev", used if no node or configuration is given',
       '.dure',
@@ -84,6 +92,8 @@ export function seedOptionsOf(given: ParsedOptions): SeedOptions {
       ...(tlsAuthorityFile ? { authorityFile: String(tlsAuthorityFile) } : {}),
       ...(tlsCertificateFile ? { certificateFile: String(tlsCertificateFile) } : {}),
       ...(tlsKeyFile ? { keyFile: String(tlsKeyFile) } : {}),
+      ...(given.peersAuthorityFile ? { peersAuthorityFile: String(given.peersAuthorityFile) } : {}),
+      ...(given.insecure === true ? { isInsecure: true } : {}),
     },
     environment: process.env,
   };

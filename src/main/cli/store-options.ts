@@ -23,14 +23,16 @@ export function addStoreOptions(command: Command): Command {
         '--s3-addressing <style>',
         'name the bucket in the path or in the host name (default: path with an endpoint, or else virtual)',
       ).choices(S3_ADDRESSINGS),
-    );
+    )
+    .option('--s3-allow-http', 'allow an http:// endpoint on another machine (default: AWS_ALLOW_HTTP=true)');
 }
 
-export function storeOptionsOf({ s3Endpoint, s3Addressing }: ParsedOptions): StoreOptions {
-  const { AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, AWS_MAX_ATTEMPTS } = process.env;
+export function storeOptionsOf({ s3Endpoint, s3Addressing, s3AllowHttp }: ParsedOptions): StoreOptions {
+  const { AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, AWS_ALLOW_HTTP, AWS_MAX_ATTEMPTS } = process.env;
   return {
     s3Endpoint: String(s3Endpoint ?? '') || AWS_ENDPOINT_URL_S3 || AWS_ENDPOINT_URL || undefined,
     s3Addressing: S3_ADDRESSINGS.find((style) => style === s3Addressing),
+    s3AllowsHttp: s3AllowHttp === true || AWS_ALLOW_HTTP === 'true',
     hasS3AttemptsVariable: Boolean(AWS_MAX_ATTEMPTS),
   };
 }

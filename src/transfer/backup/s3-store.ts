@@ -98,8 +98,13 @@ class S3Store implements ObjectStore {
     this.#prefix = prefix === '' ? '' : `${prefix}/`;
   }
 
-  async list(folder: string): Promise<StoredObject[]> {
-    const request = { Bucket: this.#bucket, Prefix: `${this.#prefix}${folder}/`, Delimiter: '/' };
+  async list(folder: string, after?: string): Promise<StoredObject[]> {
+    const request = {
+      Bucket: this.#bucket,
+      Prefix: `${this.#prefix}${folder}/`,
+      Delimiter: '/',
+      StartAfter: after && this.#prefix + after,
+    };
     const objects: StoredObject[] = [];
     let token: string | undefined;
     do {

@@ -27,6 +27,8 @@ export interface StoreOptions {
   readonly s3Endpoint?: string | undefined;
   /** Default: `path` with an endpoint, and otherwise `virtual`. */
   readonly s3Addressing?: S3Addressing | undefined;
+  /** True if an `http://` endpoint may be on another machine. */
+  readonly s3AllowsHttp?: boolean;
   /** True if `AWS_MAX_ATTEMPTS` is set. The SDK reads it, unless it is given a number of attempts. */
   readonly hasS3AttemptsVariable?: boolean;
 }

@@ -21,7 +21,7 @@ import { LiveImport, mirroredDatabases } from './live/live-import.ts';
 import { CommandRefused } from './session.ts';
 import { SizeEstimate } from './size-estimate.ts';
 import { type KeyCount, Source } from './source.ts';
-import { isUrl, parseSourceAddress, type SourceLogin } from './source-address.ts';
+import { checkSourcePassword, isUrl, parseSourceAddress, type SourceLogin } from './source-address.ts';
 import { readFile, readServer } from './source-reader.ts';
 import { DATABASES, Target } from './target.ts';
 
@@ -139,6 +139,7 @@ export class Import {
       return;
     }
     const address = parseSourceAddress(source, login);
+    checkSourcePassword(address, login);
     if (mode === 'follow' && address.database !== undefined)
       throw new TransferError(`--follow replicates all databases; remove /${address.database} from the URL`);
     this.#source = await Source.open(address, (message) => this.#output.warn(message));

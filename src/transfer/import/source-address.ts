@@ -1,6 +1,7 @@
 /** Parses the URL of a Redis or Valkey server, with its login and TLS files. No message repeats the URL, which may hold a password. */
 
 import { readFileSync } from 'node:fs';
+import { isLoopbackHost } from '../../base/loopback.ts';
 import { InvalidAddress, TransferError } from '../errors.ts';
 import type { Endpoint } from '../resp-connection.ts';
 
@@ -10,6 +11,8 @@ export interface SourceLogin {
   readonly authorityFile?: string | undefined;
   readonly certificateFile?: string | undefined;
   readonly keyFile?: string | undefined;
+  /** The user allows the password in plain text beyond loopback. */
+  readonly isInsecure?: boolean;
 }
 
 export interface SourceAddress {
@@ -54,6 +57,15 @@ export function parseSourceAddress(source: string, login: SourceLogin): SourceAd
     },
     database: url.pathname.length > 1 ? Number(url.pathname.slice(1)) : undefined,
   };
+}
+
+/** @throws InvalidAddress if the password would leave this machine in plain text, and the user has not allowed that */
+export function checkSourcePassword({ endpoint }: SourceAddress, { isInsecure }: SourceLogin): void {
+  const { host, password, tls } = endpoint;
+  if (password === undefined || tls !== undefined || isInsecure === true || isLoopbackHost(host)) return;
+  throw new InvalidAddress(
+    'redis:// would send the password of the source in plain text; nothing was sent. Use rediss://, or pass --source-insecure on a network that you trust',
+  );
 }
 
 function tlsOf(isTls: boolean, { authorityFile, certificateFile, keyFile }: SourceLogin): Endpoint['tls'] {
