@@ -310,7 +310,8 @@ function configCommand(): Command {
       return;
     }
     const { previewDefaultPolicy } = await import('./process/default-policy.ts');
-    const { problem, note } = await previewDefaultPolicy(config);
+    const { standaloneProblem } = await import('./process/standalone.ts');
+    const { problem = standaloneProblem(config), note } = await previewDefaultPolicy(config);
     if (problem !== undefined) {
       process.exitCode = fail(problem, EXIT.config);
       return;

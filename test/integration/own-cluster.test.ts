@@ -31,6 +31,15 @@ describe('a node that began alone, and has lost its disk', () => {
       await nodes.steady(0, 1, 2);
     });
 
+    await test.test('does not start as a standalone node again', async () => {
+      await nodes.stop('n1');
+      const { code, stderr } = await nodes.start('n1', nodes.at(0)).finished();
+      assert.equal(code, 2);
+      assert.match(stderr, /n1 has peers, but its configuration does not say so/);
+      nodes.start('n1', first);
+      await nodes.steady(0, 1, 2);
+    });
+
     await test.test('rejoins through the members that dial it', async () => {
       await nodes.stop('n1');
       nodes.loseDisk('n1');

@@ -6,11 +6,11 @@ import type { ParsedOptions } from './options.ts';
 
 /** A location that lacks its `s3://` would be a local directory. */
 function refuseS3OptionsOfDirectory(owner: Command, running: Command): void {
-  const { s3Endpoint, s3Addressing } = owner.opts<ParsedOptions>();
-  if ((s3Endpoint || s3Addressing) && !/^s3:/i.test(running.args[0] ?? ''))
-    running.error(
-      `error: ${s3Endpoint ? '--s3-endpoint' : '--s3-addressing'} needs a location such as s3://bucket/prefix; nothing was done`,
-    );
+  const given = owner.options.find(
+    (option) => option.name().startsWith('s3-') && owner.getOptionValue(option.attributeName()),
+  );
+  if (given !== undefined && !/^s3:/i.test(running.args[0] ?? ''))
+    running.error(`error: ${given.long} needs a location such as s3://bucket/prefix; nothing was done`);
 }
 
 /** The command's first argument must be the location. */

@@ -20,7 +20,6 @@ import type { Storage } from '../../ports/storage.ts';
 import { machineCountOf } from '../../ring/machines.ts';
 import { META_PREFIX } from '../../rows/key.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
-import { processOf } from '../../topology/processes.ts';
 import { isReplaced } from '../../topology/replacements.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodeConfig } from '../config/config.ts';
@@ -65,7 +64,7 @@ import {
   storedIntroduction,
 } from './own-cluster.ts';
 import { awaitReplacement, MustRejoin, rejoinObstacleOf } from './rejoining.ts';
-import { standaloneWarnings } from './standalone.ts';
+import { standaloneProblem } from './standalone.ts';
 import { StartError } from './start-error.ts';
 
 export interface FindTopologyOptions {
@@ -102,10 +101,12 @@ interface Search extends FindTopologyOptions {
 
 /**
  * @throws MustRejoin if the cluster has replaced the node; StartError if it is no longer a member otherwise, has the directory of another cluster or the id of a running node,
- *   cannot join, or fails `checkDefaultPolicy`
+ *   is standalone but has peers, cannot join, or fails `checkDefaultPolicy`
  */
 export async function findTopology(options: FindTopologyOptions): Promise<KnownTopology> {
   const { config, storage, log, hasDirectory } = options;
+  const problem = hasDirectory ? standaloneProblem(config) : undefined;
+  if (problem !== undefined) throw new StartError(EXIT.config, problem);
   const { topology: stored } = storedTopology(storage);
   if (hasDirectory) restoreIdentity(config, storage, stored, log);
   const saved = hasDirectory ? readMembersFile(config) : undefined;
@@ -127,9 +128,7 @@ export async function findTopology(options: FindTopologyOptions): Promise<KnownT
     await completeIdentity(config, storage).catch((error: unknown) => logCopyFailure(error, log));
   }
   if (topology === undefined) return known;
-  const ofMachine = processOf(config.nodeId) === 1 ? standaloneWarnings(config, topology) : [];
-  for (const warning of [...topologyWarnings(config, topology), ...ofMachine])
-    log.write('warn', 'config-warning', { warning });
+  for (const warning of topologyWarnings(config, topology)) log.write('warn', 'config-warning', { warning });
   if (hasDirectory) writeMembersFile(config, topology);
   return known;
 }

@@ -17,8 +17,9 @@ import { CodedError } from '../../base/errors.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { Node } from '../../node/node.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
-import type { Topology } from '../../topology/topology.ts';
+import { processOf } from '../../topology/processes.ts';
 import type { NodeConfig } from '../config/config.ts';
+import { readMembersFile } from './identity-file.ts';
 
 const risk = 'after losing its disk, it could create a second, empty cluster';
 
@@ -46,8 +47,13 @@ export function nodeClassOf(config: NodeConfig): typeof Node {
   return mustStayAlone(config) ? StandaloneNode : Node;
 }
 
-/** Returns a warning if the setting was removed after the cluster had grown, or if it grew under an earlier release. */
-export function standaloneWarnings(config: NodeConfig, { members }: Topology): string[] {
-  if (!mustStayAlone(config) || machineCountOf(members) < 2) return [];
-  return [`this node has peers, but its configuration does not say so: ${risk}. Set "standalone: false"`];
+/**
+ * Returns why a standalone node must not start on its directory: the setting was removed after the cluster had grown, or the cluster
+ * grew under an earlier release.
+ */
+export function standaloneProblem(config: NodeConfig): string | undefined {
+  if (!mustStayAlone(config) || processOf(config.nodeId) !== 1) return undefined;
+  const machines = new Set(readMembersFile(config)?.members.map(({ id }) => machineOf(id)));
+  if (machines.size < 2) return undefined;
+  return `${config.nodeId} has peers, but its configuration does not say so: ${risk}. Nothing was changed. Set "standalone: false", or name its peers in "join"`;
 }
