@@ -119,6 +119,7 @@ export class Client<T> extends Space<T> {
       consistency: options.consistency,
       ttlMs: options.ttlMs,
       repeatWrites: options.repeatWrites ?? this.#defaults.repeatWrites,
+      documents: options.documents,
     };
     return new Space<U>(this.#store, this.#near, prefix, spaceOptions, this.#consistency);
   }

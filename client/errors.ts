@@ -3,6 +3,8 @@
  * anyway (`outcome`), and whether the call is safe to retry (`retryable`).
  */
 
+import { utf8Text } from '../src/base/bytes.ts';
+
 import type { Outcome } from '../src/base/errors.ts';
 
 export type { Outcome } from '../src/base/errors.ts';
@@ -76,11 +78,23 @@ export class DureError extends Error {
 
 /** Returns the error for a read-modify-write of a whole JSON document. */
 export function documentRefusal(key: string): DureError {
-  const message = `\`${key}\` holds a JSON document, which writing it back would turn into a string: change it with \`object\`; nothing was written`;
+  const message = `\`${key}\` holds a JSON document, which writing it back would turn into a string: change it with \`object\`, or in a space with \`documents: true\`; nothing was written`;
   return new DureError('WRONGTYPE', 'fail', false, message);
 }
 
 /** Returns the error for an invalid argument or option. */
 export function invalid(message: string): DureError {
   return new DureError('invalid', 'none', false, message);
+}
+
+/** The client's names for failures that Redis commands have too. */
+const serverCodes: ReadonlyMap<string, string> = new Map([
+  ['wrong-type', 'WRONGTYPE'],
+  ['siblings', 'SIBLINGS'],
+]);
+
+/** Returns the error for a patch or a document that the node has refused. @param results its code and message */
+export function stepFailure(key: string, results: readonly unknown[]): DureError {
+  const [code, message] = results.map((each) => utf8Text(each as Uint8Array));
+  return new DureError(serverCodes.get(code!) ?? code!, 'fail', false, `\`${key}\`: ${message}`);
 }

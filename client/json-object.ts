@@ -10,10 +10,9 @@
  * The node selects the part or applies the change (`src/commands/objects/`), so the rest of the value never passes through JavaScript.
  */
 
-import { utf8Text } from '../src/base/bytes.ts';
 import { decodeWith, encodeWith, isIntegerText, patchCodec } from './codec.ts';
 import { type ChangeOptions, type CollectionBinding, listOf, type ReadOptions } from './collection.ts';
-import { DureError, invalid } from './errors.ts';
+import { DureError, invalid, stepFailure } from './errors.ts';
 import type { JsonPath, MergePatch, PathTo, ValueAt } from './json-path.ts';
 import { CALL_NAMES, checkOptionNames, OBJECT_CHANGE_NAMES } from './option-names.ts';
 
@@ -26,12 +25,6 @@ export type PatchOperation = { readonly path: string } & (
 );
 
 type ElementOf<A> = unknown extends A ? unknown : A extends readonly (infer E)[] ? E : never;
-
-/** The client's names for failures that Redis commands have too. */
-const serverCodes: ReadonlyMap<string, string> = new Map([
-  ['wrong-type', 'WRONGTYPE'],
-  ['siblings', 'SIBLINGS'],
-]);
 
 /** Returns a path as a JSON Pointer (RFC 6901). */
 function pointerOf(path: unknown): string {
@@ -138,7 +131,6 @@ export class JsonObject<T> {
       .transact(requestPolicy.consistencyOf(options), [step], options?.repeat === true, options)
       .finally(() => near?.invalidate(key));
     if (failed.length === 0) return patchCodec.decode(results[0] as Uint8Array) as (number | bigint)[];
-    const [code, message] = results.map((each) => utf8Text(each as Uint8Array));
-    throw new DureError(serverCodes.get(code!) ?? code!, 'fail', false, `\`${key}\`: ${message}`);
+    throw stepFailure(key, results);
   }
 }

@@ -212,6 +212,7 @@ export interface RawStep {
     | 'VALUE'
     | 'GET'
     | 'SET'
+    | 'DOCUMENT'
     | 'PEXPIRE'
     | 'DEL'
     | 'INCRBY'
@@ -226,7 +227,7 @@ export interface RawTransactionResult {
   readonly failed: readonly number[];
   /**
    * One result per step: the value for GET, the new value for INCRBY, the reply for COMMAND, the sums for PATCH, otherwise null.
-   * After a failed PATCH, its code and message.
+   * After a failed PATCH or DOCUMENT, its code and message.
    */
   readonly results: readonly (Uint8Array | number | null)[];
 }

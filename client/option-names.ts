@@ -96,6 +96,7 @@ export const SPACE_NAMES: OptionNames = names(
   'consistency',
   'ttlMs',
   'repeatWrites',
+  'documents',
 );
 export const CONSISTENCY_NAMES: OptionNames = names(
   'consistency',

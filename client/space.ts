@@ -31,6 +31,7 @@ import type { Resolver } from './resolver.ts';
 import type { Store } from './store.ts';
 import {
   type ExpiryOptions,
+  putDocument,
   type Transaction,
   type TransactionHost,
   type TransactionOperation,
@@ -61,6 +62,11 @@ export interface SpaceOptions<T> {
    * (docs/internals/client.md).
    */
   readonly repeatWrites?: boolean | undefined;
+  /**
+   * Stores values as JSON documents, which Redis clients use with `JSON.*`, instead of as strings. The codec must write JSON. A
+   * write fails with `WRONGTYPE` if its key holds another type. Default: false.
+   */
+  readonly documents?: boolean | undefined;
 }
 
 /** Options of `get`. */
@@ -136,7 +142,14 @@ export interface BatchOptions extends CallOptions {
   readonly consistency?: Consistency | undefined;
 }
 
-const writingSteps: ReadonlySet<RawStep['word']> = new Set(['SET', 'PEXPIRE', 'DEL', 'INCRBY', 'COMMAND']);
+const writingSteps: ReadonlySet<RawStep['word']> = new Set([
+  'SET',
+  'DOCUMENT',
+  'PEXPIRE',
+  'DEL',
+  'INCRBY',
+  'COMMAND',
+]);
 /** Maximum number of operations of one batch in flight at a time. */
 const batchConcurrency = 1024;
 
@@ -151,6 +164,7 @@ export class Space<T> extends Collections {
   readonly #merge: Resolver<T> | undefined;
   readonly #policy: RequestPolicy;
   readonly #ttlMs: number | undefined;
+  readonly #hasDocuments: boolean;
 
   /** @param consistency the store's default consistency, if known; applies when `options` has none */
   constructor(
@@ -168,6 +182,7 @@ export class Space<T> extends Collections {
     this.#codec = options.codec;
     this.#merge = options.merge;
     this.#ttlMs = options.ttlMs;
+    this.#hasDocuments = options.documents === true;
   }
 
   /**
@@ -203,6 +218,8 @@ export class Space<T> extends Collections {
       const context = options?.context;
       const ttlMs = options?.ttlMs ?? this.#ttlMs;
       checkTtl(ttlMs);
+      if (this.#hasDocuments)
+        return putDocument(this.#transactionHost(isRepeatable), fullKey, value, options ?? {});
       return this.#store.put(
         prefix,
         fullKey,
@@ -238,7 +255,7 @@ export class Space<T> extends Collections {
    * write wins. Use `transaction` for an atomic read-modify-write. With `keepTtl` it is such a transaction, so
    * `change` may run again.
    * @returns the value written
-   * @throws DureError `WRONGTYPE` if the key holds a JSON document; change it with `object`
+   * @throws DureError `WRONGTYPE` if the key holds a JSON document, unless the space has `documents`
    */
   async update(key: string, change: (value: T | undefined) => T, options?: UpdateOptions<T>): Promise<T> {
     checkOptionNames(options, UPDATE_NAMES);
@@ -254,7 +271,7 @@ export class Space<T> extends Collections {
     const fullKey = this.#fullKey(key);
     const limits = sharedDeadline(rest, this.#store.deadlineMs);
     const { values, context, isDocument } = await this.#rawVersions(fullKey, limits());
-    if (isDocument) throw documentRefusal(fullKey);
+    if (isDocument && !this.#hasDocuments) throw documentRefusal(fullKey);
     const value = change(this.#mergeSiblings(fullKey, values, options?.merge ?? this.#merge));
     await this.put(key, value, { ...limits(), context });
     return value;
@@ -354,10 +371,12 @@ export class Space<T> extends Collections {
     return acquireLock(this.#store, this.prefix, name, options);
   }
 
-  #transactionHost(): TransactionHost<T> {
+  /** @param isRepeatable its writes may be applied twice */
+  #transactionHost(isRepeatable = false): TransactionHost<T> {
     return {
       deadlineMs: this.#store.deadlineMs,
       ttlMs: this.#ttlMs,
+      putWord: this.#hasDocuments ? 'DOCUMENT' : 'SET',
       fullKey: (key) => this.#fullKey(key),
       encode: (value) => encodeWith(this.#codec, value),
       decode: (bytes) => this.#decode(bytes),
@@ -369,7 +388,12 @@ export class Space<T> extends Collections {
         const written = isRead ? [] : steps.map(({ key }) => key);
         for (const key of written) this.#near?.invalidate(key);
         try {
-          return await this.#store.transact(this.#policy.consistencyOf(options), steps, isRead, options);
+          return await this.#store.transact(
+            this.#policy.consistencyOf(options),
+            steps,
+            isRead || isRepeatable,
+            options,
+          );
         } finally {
           for (const key of written) this.#near?.invalidate(key);
         }

@@ -12,7 +12,7 @@ import { fullJitterMs } from './backoff.ts';
 import type { CallOptions } from './call.ts';
 import type { Consistency } from './consistency.ts';
 import { sharedDeadline } from './deadlines.ts';
-import { DureError, documentRefusal, invalid } from './errors.ts';
+import { DureError, documentRefusal, invalid, stepFailure } from './errors.ts';
 import {
   type Context,
   checkTtl,
@@ -100,6 +100,8 @@ export interface TransactionHost<T> {
   ): T | undefined;
   transact(steps: readonly RawStep[], options: TransactionOptions<T>): Promise<RawTransactionResult>;
   readonly ttlMs: number | undefined;
+  /** The step with which `put` writes. */
+  readonly putWord: 'SET' | 'DOCUMENT';
 }
 
 /** Maximum number of runs of a transaction function. After that the application decides whether to retry. */
@@ -117,7 +119,7 @@ function stepsOfPut<T>(
   const expiry: readonly RawStep[] =
     ttlMs === undefined ? [] : [{ key, word: 'PEXPIRE', argument: String(ttlMs) }];
   const kept: readonly RawStep[] = keepTtl ? [{ key, word: 'KEEPTTL' }] : [];
-  return [{ key, word: 'SET', argument: host.encode(value) }, ...expiry, ...kept];
+  return [{ key, word: host.putWord, argument: host.encode(value) }, ...expiry, ...kept];
 }
 
 function stepOfIncrement(key: string, by = 1): RawStep {
@@ -164,12 +166,13 @@ const reasons: Readonly<Partial<Record<RawStep['word'], string>>> = {
 /** Returns the error for a transaction that was aborted by failed steps. */
 function abortError(
   steps: readonly RawStep[],
-  { failed }: RawTransactionResult,
+  { failed, results }: RawTransactionResult,
   operations?: readonly number[],
 ): DureError {
   const unmet = failed.map((index) => steps[index]!);
   const badStep = unmet.find(({ word }) => reasons[word] === undefined);
   if (badStep?.word === 'SET') return documentRefusal(badStep.key);
+  if (badStep?.word === 'DOCUMENT') return stepFailure(badStep.key, results);
   if (badStep !== undefined) {
     const reason =
       badStep.word === 'COMMAND'
@@ -194,6 +197,18 @@ export class PreconditionError extends DureError {
     super('precondition-failed', 'fail', retryable, message);
     this.failed = failed;
   }
+}
+
+/** The `put` of a space with `documents`. Like any write under last-write-wins, it needs no causal context. */
+export async function putDocument<T>(
+  host: TransactionHost<T>,
+  fullKey: string,
+  value: T,
+  options: TransactionOptions<T> & Pick<ExpiryOptions, 'ttlMs'>,
+): Promise<void> {
+  const steps = stepsOfPut(host, fullKey, value, { ttlMs: options.ttlMs });
+  const outcome = await host.transact(steps, options);
+  if (outcome.failed.length > 0) throw abortError(steps, outcome);
 }
 
 /** Executes a transaction given as an array of operations. */
@@ -280,7 +295,7 @@ export class Transaction<T> {
     return this.#host.mergeSiblings(fullKey, (await read).values, options);
   }
 
-  /** Sets the value of a key when the transaction commits. The commit fails with `WRONGTYPE` if `get` has read a JSON document there. */
+  /** Sets the value of a key when the transaction commits. The commit fails with `WRONGTYPE` if it would turn a document that `get` has read into a string. */
   put(key: string, value: T, options: ExpiryOptions = {}): void {
     const fullKey = this.#host.fullKey(key);
     this.#steps.push(...stepsOfPut(this.#host, fullKey, value, options));

@@ -10,6 +10,7 @@ import { KEY_BYTES_MAX, type RequestOptions } from '../node/api/api.ts';
 import type { ReadBarrier } from '../node/api/read-barrier.ts';
 import { copyArguments } from '../resp/feed.ts';
 import type { RespValue } from '../resp/value.ts';
+import { isFastPathPermitted } from './acl/authorization.ts';
 import { keepsOrderBetweenGroups } from './cluster/cluster-clients.ts';
 import { internalErrorReply } from './error-replies.ts';
 import { joinBarrierOfAll, SNAPSHOT_KEYS_MAX } from './execution/barrier-reads.ts';
@@ -95,8 +96,7 @@ export class Shortcuts {
     const { statistics, node } = context;
     if (command.fastPath === undefined) return false;
     // The regular path reports and logs a denial.
-    const { permissions } = session.account;
-    if (permissions?.denialOf({ command, args, keys: [byteString(args[1]!)] }) !== undefined) return false;
+    if (!isFastPathPermitted(session, command, args)) return false;
     const startedAt =
       waitingSince === 0 && statistics.isTimedNext(command.index) ? node.monotonic() : waitingSince;
     let reply: RespValue | undefined;

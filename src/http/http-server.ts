@@ -16,7 +16,7 @@
  * | `/openapi.json`             | the OpenAPI document of the data API                            |
  *
  * Health checks and metrics are served under any host name. All other routes check Host and Origin
- * (`src/http/api/origin-check.ts`). A caller that `Authenticator.admit` refuses gets only what needs no login, except the page.
+ * (`src/http/api/origin-check.ts`). Each route declares who may call it (`api/route-access.ts`).
  */
 
 import type { Socket } from 'node:net';
@@ -34,6 +34,7 @@ import { OriginCheck } from './api/origin-check.ts';
 import { Problem } from './api/problem.ts';
 import { DATA_API_LIMITS_DEFAULT, type DataApiLimits } from './api/request-budget.ts';
 import { addRequestState } from './api/request-state.ts';
+import { collectRoutes, PUBLIC, type Route } from './api/route-access.ts';
 import { TIMEOUT_MS_MAX } from './api/schemas.ts';
 import type { AccessContext } from './api/user-node.ts';
 import { withCertificates } from './certificate.ts';
@@ -41,7 +42,6 @@ import { ClientErrorHandler } from './client-errors.ts';
 import { withClientLimits } from './client-limits.ts';
 import { Connections } from './connections.ts';
 import { type Readiness, readinessOf, rebuiltReadinessOf } from './health.ts';
-import { withoutKeyNames } from './key-names.ts';
 import { KEEP_ALIVE_MS_DEFAULT } from './limits.ts';
 import { Machine, type Siblings } from './machine.ts';
 import { METRICS_CONTENT_TYPE, Metrics, type MetricsSources } from './metrics.ts';
@@ -125,9 +125,6 @@ const connectionsMaxDefault = 1024;
 /** Routes that skip the Host and Origin checks. */
 const anyHostRoutes: ReadonlySet<string> = new Set(['/health/live', '/health/ready', '/metrics']);
 
-/** The page needs no login, but this node fetches its data as a peer or over loopback, which protected mode admits. */
-const pageRoutes: ReadonlySet<string> = new Set(['/', '/app/look']);
-
 const liveSchema = objectSchema({ live: BOOLEAN, node: STRING, version: STRING });
 
 const notLiveSchema = objectSchema({
@@ -170,6 +167,8 @@ const membersSchema = objectSchema({
 });
 
 export class HttpServer {
+  /** Complete once the server is ready. */
+  readonly routes: readonly Route[];
   readonly #options: HttpServerOptions;
   readonly #sources: HttpSources;
   readonly #log: Log;
@@ -220,6 +219,7 @@ export class HttpServer {
     server.maxHeadersCount = 0;
     this.#clientErrors = new ClientErrorHandler(server, connections, { headerBytesMax, arrivalMsMax });
     if (options.tls !== undefined) this.#enableTls(options.tls);
+    this.routes = collectRoutes(this.#app);
     this.#addRequestChecks();
     this.#addRoutes();
   }
@@ -286,6 +286,7 @@ export class HttpServer {
         throw new Problem('invalid', 'the header Host is missing; nothing was done');
       }
       const { url = '' } = request.route;
+      reply.header('x-content-type-options', 'nosniff');
       if (origins.length > 0) addVary(reply, 'Origin');
       if (!anyHostRoutes.has(url))
         originCheck.checkSite(siteHeaders(url, headers), splitUrl(originalUrl).host);
@@ -297,12 +298,9 @@ export class HttpServer {
           return;
         }
       }
-      if (pageRoutes.has(url)) authenticator.admit(request);
-      // A repair loads the whole cluster, so it needs a login. Read-only monitoring routes do not, and `/v1`
-      // has its own hook.
-      if (url === '/repair') authenticator.afterLogin(request, done, (user) => user.authorizeRepair());
-      else done();
+      done();
     });
+    this.#app.addHook('onRequest', (request, _reply, done) => authenticator.enforce(request, done));
     addDataApi(this.#app, {
       node,
       data: api,
@@ -334,7 +332,7 @@ export class HttpServer {
     const { node, version } = this.#sources;
     app.get(
       '/health/live',
-      { schema: { response: { 200: liveSchema, 503: notLiveSchema } } },
+      { ...PUBLIC, schema: { response: { 200: liveSchema, 503: notLiveSchema } } },
       (_request, reply) => {
         const problems = this.#machine.livenessProblems();
         const live = problems.length === 0;
@@ -343,18 +341,18 @@ export class HttpServer {
     );
     app.get(
       '/health/ready',
-      { schema: { response: { 200: readinessSchema, 503: readinessSchema } } },
+      { ...PUBLIC, schema: { response: { 200: readinessSchema, 503: readinessSchema } } },
       async (request, reply) => {
         const { rebuilt } = request.query as { readonly rebuilt?: unknown };
         const readiness = await this.#machine.readiness(rebuilt === 'true');
         return reply.code(readiness.ready ? 200 : 503).send(readiness);
       },
     );
-    app.get('/metrics', async (_request, reply) => {
+    app.get('/metrics', PUBLIC, async (_request, reply) => {
       const page = await this.#machine.metrics();
       return reply.type(METRICS_CONTENT_TYPE).send(page);
     });
-    app.get('/members', { schema: { response: { 200: membersSchema } } }, () => ({
+    app.get('/members', { ...PUBLIC, schema: { response: { 200: membersSchema } } }, () => ({
       node: node.id,
       cluster: node.clusterName,
       epoch: node.topology.epoch,
@@ -366,24 +364,28 @@ export class HttpServer {
         replyP95Ms: Math.round(member.replyP95Ms * 1000) / 1000,
       })),
     }));
-    app.get('/status', { schema: { response: { 200: STATUS_SCHEMA } } }, async (request, reply) => {
-      const isAdministrator = await this.#authenticator.isAdministrator(request);
-      const status = withCertificates(
-        withClientLimits(node.status(), this.#sources.respServer.statistics),
-        this.#sources,
-      );
-      reply.header('cache-control', 'no-store');
-      return {
-        ...(isAdministrator ? status : withoutKeyNames(status)),
-        version,
-        fault: this.#sources.fault() ?? '',
-        authorities: {
-          peers: this.#sources.peers?.certificates.now.authorities,
-          clients: this.#sources.certificates?.now.authorities,
-        },
-      };
-    });
-    addRepairRoute(app, node);
+    app.get(
+      '/status',
+      { ...PUBLIC, schema: { response: { 200: STATUS_SCHEMA } } },
+      async (request, reply) => {
+        const user = await this.#authenticator.identify(request);
+        const status = withCertificates(
+          withClientLimits(node.status(), this.#sources.respServer.statistics),
+          this.#sources,
+        );
+        reply.header('cache-control', 'no-store');
+        return {
+          ...user.visibleStatus(status),
+          version,
+          fault: this.#sources.fault() ?? '',
+          authorities: {
+            peers: this.#sources.peers?.certificates.now.authorities,
+            clients: this.#sources.certificates?.now.authorities,
+          },
+        };
+      },
+    );
+    addRepairRoute(app, node, this.#authenticator);
     const { overview, faultInjector } = this.#sources;
     if (overview !== undefined) addPageRoutes(app, overview, this.#authenticator, faultInjector);
     app.setNotFoundHandler({}, (request, reply) =>

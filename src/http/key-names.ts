@@ -1,45 +1,9 @@
-/**
- * Redacts key names from a status for callers that are not administrators. Counts and the verdict are kept.
- */
+/** Lets the readers of `GET /status` recognize the key prefixes that a node has redacted. */
 
+import { HIDDEN_PREFIX } from '../commands/acl/hidden-prefixes.ts';
 import type { NodeStatus } from '../node/api/status.ts';
 
-/** The placeholder for a redacted key prefix. */
-export const HIDDEN_PREFIX = '<hidden>';
-
-function hidden(prefix: string): string {
-  return prefix === '' ? '' : HIDDEN_PREFIX;
-}
-
-export function withoutKeyNames(status: NodeStatus): NodeStatus {
-  const { unsafeUpdates, siblings, reasons, withoutMajority } = status;
-  return {
-    ...status,
-    // A prefix contains no spaces (`prefixOf`).
-    reasons: reasons.map((reason) => ({
-      ...reason,
-      what: reason.what.replace(/(?<=keys beginning with )\S+/, HIDDEN_PREFIX),
-    })),
-    ...(unsafeUpdates && {
-      unsafeUpdates: unsafeUpdates.map((each) => ({ ...each, prefix: hidden(each.prefix) })),
-    }),
-    ...(withoutMajority && {
-      withoutMajority: {
-        ...withoutMajority,
-        prefixes: [{ prefix: HIDDEN_PREFIX, updates: withoutMajority.updates }],
-        hasMorePrefixes: false,
-      },
-    }),
-    ...(siblings && {
-      siblings: {
-        ...siblings,
-        refusedPrefix: hidden(siblings.refusedPrefix),
-        valuesMostPrefix: hidden(siblings.valuesMostPrefix),
-        actorsMostPrefix: hidden(siblings.actorsMostPrefix),
-      },
-    }),
-  };
-}
+export { HIDDEN_PREFIX };
 
 /** Returns true if the status has redacted key names, which an administrator would see. */
 export function hasHiddenKeyNames({ unsafeUpdates = [], siblings, withoutMajority }: NodeStatus): boolean {

@@ -4,7 +4,9 @@
  */
 
 import type { ByteString } from '../base/bytes.ts';
-import { Permissions } from './permissions.ts';
+import type { KnownCommand } from './known-command.ts';
+import { type Need, type Reported, reportedNeeds } from './needs.ts';
+import { type Denial, Permissions } from './permissions.ts';
 import type { UserRules } from './user-rules.ts';
 
 /** The user of connections that give no username. */
@@ -42,9 +44,38 @@ export class Account {
     this.permissions = new Permissions(this.name, []);
   }
 
-  /** Returns true if the user may see the name of a key. */
+  /** Returns the denial of the first need that the user does not meet, or undefined if it meets all. */
+  denialOf(needs: readonly Need[]): Denial | undefined {
+    const { permissions } = this;
+    if (permissions === undefined) return undefined;
+    for (const need of needs) {
+      const denial = permissions.denialOf(need);
+      if (denial !== undefined) return denial;
+    }
+    return undefined;
+  }
+
+  meets(needs: readonly Need[]): boolean {
+    return this.denialOf(needs) === undefined;
+  }
+
+  /** Returns true if the user may see the name of a key. @param key with its database prefix, unless that database has been checked */
   canSeeKey(key: ByteString): boolean {
-    return this.permissions === undefined || this.permissions.canSeeKey(key);
+    return this.permissions?.denialOf({ kind: 'name', key }) === undefined;
+  }
+
+  /** @param prefix in stored form */
+  canSeePrefix(prefix: ByteString): boolean {
+    return this.permissions?.denialOf({ kind: 'prefix', prefix }) === undefined;
+  }
+
+  /** Returns true if the user may see a command in a log. Users always see their own. @param via the command that shows the log */
+  canSeeReported(reported: Reported, via: KnownCommand): boolean {
+    return (
+      this.permissions === undefined ||
+      reported.user === this.name ||
+      this.meets(reportedNeeds(reported, via))
+    );
   }
 
   /** True if the user is enabled and needs no password. */

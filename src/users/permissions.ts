@@ -1,9 +1,9 @@
 /**
  * Permissions: the single place where access is decided.
  *
- * Every entry point checks here before acting: Redis commands, MULTI/EXEC commands (when queued and again
- * when executed), commands called by scripts, and HTTP requests. The access that a command needs comes from
- * the command table, so a new command is checked as soon as it is added there. An unrestricted user has no
+ * Every interface states what a request or a reply needs (`needs.ts`), and `Permissions.denialOf` answers: for Redis commands, MULTI/EXEC
+ * (when queued and again when executed), scripts, HTTP routes, the change feed, replicas, logs and reports. The access that a command
+ * needs comes from the command table, so a new command is checked as soon as it is added there. An unrestricted user has no
  * `Permissions` object and skips the checks.
  *
  * A user who was changed concurrently on two nodes has several rule sets, and may do only what all of them
@@ -13,8 +13,10 @@
 import { type ByteString, byteString, bytesOf, displayText } from '../base/bytes.ts';
 import { packArguments, unpackArguments } from '../base/packed-arguments.ts';
 import { ErrorReply } from '../resp/value.ts';
+import { databaseOf, keyInDatabase } from '../ring/databases.ts';
 import { hasKeys, keyAccessOf } from './key-access.ts';
 import type { KnownCommand, KnownCommands } from './known-command.ts';
+import type { CommandNeed, Need } from './needs.ts';
 import { ACCESS_READ, type Selector } from './selector.ts';
 import { type Digests, UserRules } from './user-rules.ts';
 
@@ -29,15 +31,6 @@ export interface Denial {
 
 /** If several selectors deny a request, the reason that comes last in this order is reported. */
 const reasonOrder: readonly DenialReason[] = ['command', 'key', 'auth', 'channel'];
-
-/** A command to be checked. */
-export interface AccessRequest {
-  readonly command: KnownCommand;
-  /** Including the command name. */
-  readonly args: readonly Uint8Array[];
-  /** The key arguments, without a database prefix. */
-  readonly keys: readonly ByteString[];
-}
 
 interface SelectorDenial extends Denial {
   /** The index of the denied key or channel among those of the command. */
@@ -54,52 +47,14 @@ export class Permissions {
     this.#rules = rules;
   }
 
-  /** Returns the reason why a command is denied, or undefined if it is allowed. */
-  denialOf(request: AccessRequest): Denial | undefined {
-    if (this.#rules.length === 0) return { reason: 'command', object: request.command.fullName };
-    for (const rules of this.#rules) {
-      const denial = denialBy(rules, request);
+  /** Returns the reason why a need is denied, or undefined if it is met. */
+  denialOf(need: Need): Denial | undefined {
+    if (this.#rules.length === 0) return denialBy([], need);
+    for (const { selectors } of this.#rules) {
+      const denial = denialBy(selectors, need);
       if (denial !== undefined) return denial;
     }
     return undefined;
-  }
-
-  /** Returns true if the user may see a key's name, which requires some permission on the key. */
-  canSeeKey(key: ByteString): boolean {
-    return this.#allow((selector) => selector.allowsKey(key, 0));
-  }
-
-  canReadKey(key: ByteString): boolean {
-    return this.#allow((selector) => selector.allowsKey(key, ACCESS_READ));
-  }
-
-  get canReadEveryKey(): boolean {
-    return this.#allow((selector) => selector.canReadAllKeys);
-  }
-
-  /** Returns true if the user may see some key that starts with the prefix. */
-  canSeePrefix(prefix: ByteString): boolean {
-    return this.#allow((selector) => selector.allowsSomeKeyWith(prefix));
-  }
-
-  canSeeChannel(channel: ByteString, isPattern = false): boolean {
-    return this.#allow((selector) => selector.allowsChannel(channel, isPattern));
-  }
-
-  /** Returns true if a command may read keys that it does not name. */
-  canReadAllKeys({ command, args }: Pick<AccessRequest, 'command' | 'args'>): boolean {
-    return this.#allow((selector) => selector.canReadAllKeys && allowsCommand(selector, command, args));
-  }
-
-  /** Returns true if a command may read one key that it does not name. */
-  canReadKeyWith({ command, args }: Pick<AccessRequest, 'command' | 'args'>, key: ByteString): boolean {
-    return this.#allow(
-      (selector) => selector.allowsKey(key, ACCESS_READ) && allowsCommand(selector, command, args),
-    );
-  }
-
-  #allow(isAllowedBy: (selector: Selector) => boolean): boolean {
-    return this.#rules.length > 0 && this.#rules.every(({ selectors }) => selectors.some(isAllowedBy));
   }
 
   /** Serializes the permissions for the node that runs a script. */
@@ -122,10 +77,67 @@ function allowsCommand(selector: Selector, command: KnownCommand, args: readonly
   return command.beforeAuth || selector.allowsCommand(command, args[1]);
 }
 
-function denialBy({ selectors }: UserRules, request: AccessRequest): Denial | undefined {
+/** Decides a need by the selectors of one rule set. A deleted user has none. */
+function denialBy(selectors: readonly Selector[], need: Need): Denial | undefined {
+  switch (need.kind) {
+    case 'command':
+      return commandDenial(selectors, need);
+    case 'database':
+      return databaseDenial(selectors, need.database, need.isImplied);
+    case 'name':
+      return keyDenial(selectors, need.key, (selector, key) => selector.allowsKey(key, 0));
+    case 'prefix':
+      return keyDenial(selectors, need.prefix, (selector, prefix) => selector.allowsSomeKeyWith(prefix));
+    case 'value':
+      return keyDenial(
+        selectors,
+        need.key,
+        (selector, key) => selector.allowsKey(key, ACCESS_READ) && allowsVia(selector, need.via),
+      );
+    case 'all-values':
+      return keyDenial(
+        selectors,
+        '*',
+        (selector) => selector.canReadAllKeys && allowsVia(selector, need.via),
+      );
+    case 'channel':
+      return selectors.some((selector) => selector.allowsChannel(need.channel, need.isPattern === true))
+        ? undefined
+        : { reason: 'channel', object: need.channel };
+  }
+}
+
+function allowsVia(selector: Selector, via: KnownCommand | undefined): boolean {
+  return via === undefined || selector.allowsCommand(via, undefined);
+}
+
+function databaseDenial(
+  selectors: readonly Selector[],
+  database: number,
+  isImplied = false,
+): Denial | undefined {
+  if (database === 0 || selectors.some((selector) => selector.allowsDatabase(database))) return undefined;
+  const isRevoked = selectors.length === 0 || selectors.some((selector) => selector.revokesDatabases);
+  return isImplied && !isRevoked ? undefined : { reason: 'command', object: `select|${database}` };
+}
+
+/** @param allows receives the key without its database prefix */
+function keyDenial(
+  selectors: readonly Selector[],
+  stored: ByteString,
+  allows: (selector: Selector, key: ByteString) => boolean,
+): Denial | undefined {
+  const key = keyInDatabase(stored);
+  if (!selectors.some((selector) => allows(selector, key))) return { reason: 'key', object: key };
+  return databaseDenial(selectors, databaseOf(stored));
+}
+
+function commandDenial(selectors: readonly Selector[], need: CommandNeed): Denial | undefined {
+  if (selectors.length === 0) return { reason: 'command', object: need.command.fullName };
+  if (need.isImplied && !selectors.some((selector) => selector.revokes(need.command))) return undefined;
   let worst: SelectorDenial | undefined;
   for (const selector of selectors) {
-    const denied = selectorDenial(selector, request);
+    const denied = selectorDenial(selector, need);
     if (denied === undefined) return undefined;
     const further =
       worst === undefined ? 1 : reasonOrder.indexOf(denied.reason) - reasonOrder.indexOf(worst.reason);
@@ -136,7 +148,7 @@ function denialBy({ selectors }: UserRules, request: AccessRequest): Denial | un
 
 function selectorDenial(
   selector: Selector,
-  { command, args, keys }: AccessRequest,
+  { command, args, keys }: CommandNeed,
 ): SelectorDenial | undefined {
   if (!allowsCommand(selector, command, args)) {
     return { reason: 'command', object: command.fullName, at: 0 };

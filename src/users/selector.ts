@@ -48,6 +48,7 @@ export const categoriesOfCommand: (command: KnownCommand) => ReadonlySet<string>
 
 export class Selector {
   readonly #table: KnownCommands;
+  readonly #select: KnownCommand;
   /** True if the rules start with `+@all`, which also allows future commands. */
   #allowsFutureCommands = false;
   /** Every command is allowed. */
@@ -61,6 +62,8 @@ export class Selector {
   readonly #allowed: Uint8Array;
   /** The lowercase first arguments with which an otherwise denied command is allowed. */
   readonly #firstArguments: Map<number, Set<string>> = new Map();
+  /** The commands that a rule has taken away since the last `+@all` or `-@all`, even if a later rule allows them again. */
+  readonly #removed: Set<number> = new Set();
   #allowsAllKeys = false;
   readonly #patterns: Map<ByteString, KeyPattern> = new Map();
   #allowsAllChannels = false;
@@ -68,6 +71,7 @@ export class Selector {
 
   constructor(table: KnownCommands) {
     this.#table = table;
+    this.#select = table.findFull('select')!;
     this.#allowed = new Uint8Array(table.all.length);
   }
 
@@ -117,6 +121,7 @@ export class Selector {
     this.#allowsAllCommands = isAll;
     this.#allowed.fill(isAll ? 1 : 0);
     this.#firstArguments.clear();
+    this.#removed.clear();
     this.#rules.clear();
   }
 
@@ -189,7 +194,9 @@ export class Selector {
     this.#allowed[command.index] = isAllowed ? 1 : 0;
     this.#firstArguments.delete(command.index);
     for (const { index } of command.subcommands?.values() ?? []) this.#allowed[index] = isAllowed ? 1 : 0;
-    if (!isAllowed) this.#allowsAllCommands = false;
+    if (isAllowed) return;
+    this.#allowsAllCommands = false;
+    this.#removed.add(command.index);
   }
 
   /** Records a rule, and removes the rules that it overrides. */
@@ -240,6 +247,20 @@ export class Selector {
     if (this.#allowed[index] === 1) return true;
     const allowed = this.#firstArguments.get(index);
     return allowed !== undefined && first !== undefined && allowed.has(byteString(first).toLowerCase());
+  }
+
+  /** Returns true if a rule takes the command away, or limits it to some first arguments. One that was just never granted is not revoked. */
+  revokes({ index }: KnownCommand): boolean {
+    return this.#allowed[index] === 0 && (this.#removed.has(index) || this.#firstArguments.has(index));
+  }
+
+  allowsDatabase(database: number): boolean {
+    const { index } = this.#select;
+    return this.#allowed[index] === 1 || this.#firstArguments.get(index)?.has(String(database)) === true;
+  }
+
+  get revokesDatabases(): boolean {
+    return this.revokes(this.#select);
   }
 
   /** @param access the `ACCESS_…` bits needed; 0 if only the key's existence or type is read */

@@ -1,119 +1,57 @@
-/**
- * Checks commands against a user's permissions (`src/users/permissions.ts`).
- *
- * A command is checked together with its arguments. Nested commands, such as the steps of DURE.TRANSACT, are
- * checked too.
- */
+/** Checks the commands of connections, transactions and scripts against a user's permissions, and logs the denials. */
 
-import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString, byteString } from '../../base/bytes.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import type { Account } from '../../users/account.ts';
-import {
-  type AccessRequest,
-  type Denial,
-  formatDenial,
-  type Permissions,
-  replyOfDenial,
-} from '../../users/permissions.ts';
-import { feedAccessOf } from '../changes/visible-feed.ts';
+import { commandNeed, databaseNeed, type Need } from '../../users/needs.ts';
+import { type Denial, formatDenial, replyOfDenial } from '../../users/permissions.ts';
+import { categoriesOfCommand } from '../../users/selector.ts';
+import { refuse } from '../arguments.ts';
 import { describeSession } from '../connection/client.ts';
 import type { Session } from '../session/session.ts';
-import {
-  type Call,
-  type Command,
-  type CommandContext,
-  type CommandLookup,
-  findSubcommand,
-} from '../table/command.ts';
+import type { Call, Command, CommandContext, CommandLookup } from '../table/command.ts';
 import { keysOf } from '../table/key-specs.ts';
-import { collectionCommandOf, type Step } from '../transactions/conditional.ts';
+import { feedNeed, needsOfCommand } from './command-needs.ts';
 import type { DenialContext } from './denial-log.ts';
 
-/** The command whose permissions apply to each DURE.TRANSACT step. */
-const commandOfStep: Readonly<Record<Exclude<Step['name'], 'COMMAND'>, string>> = {
-  EXISTS: 'exists',
-  ABSENT: 'exists',
-  VERSION: 'dure.get',
-  VALUE: 'get',
-  GET: 'get',
-  SET: 'set',
-  PEXPIRE: 'pexpire',
-  DEL: 'del',
-  INCRBY: 'incrby',
-  PATCH: 'set',
-  KEEPTTL: 'exists',
-};
-
-const getName = bytesOf('get');
-
-/** Returns the name and the further arguments of a step's command, or undefined if the step is malformed. */
-function commandTokensOf(word: string, argument: Uint8Array): readonly Uint8Array[] | undefined {
-  if (word === 'COMMAND') return collectionCommandOf(argument);
-  if (!Object.hasOwn(commandOfStep, word)) return undefined;
-  const name = bytesOf(commandOfStep[word as keyof typeof commandOfStep]);
-  return word === 'SET' || word === 'PATCH' || word === 'PEXPIRE' || word === 'INCRBY'
-    ? [name, argument]
-    : [name];
-}
-
-/** Returns the access request of each step of DURE.TRANSACT. A malformed step needs full access to its key. */
-function accessRequestsOfSteps(
-  table: CommandLookup,
-  transact: Command,
-  args: readonly Uint8Array[],
-): AccessRequest[] {
-  const requests: AccessRequest[] = [];
-  for (let at = 1; at + 2 < args.length; at += 3) {
-    const key = args[at]!;
-    const word = byteString(args[at + 1]!).toUpperCase();
-    const tokens = commandTokensOf(word, args[at + 2]!);
-    const command = tokens === undefined ? transact : table.find(tokens[0]!)!;
-    requests.push({ command, args: tokens?.toSpliced(1, 0, key) ?? args, keys: [byteString(key)] });
-    // The outcome of a patch reveals the value.
-    if (word === 'PATCH')
-      requests.push({ command: table.find(getName)!, args: [getName, key], keys: [byteString(key)] });
-  }
-  return requests;
-}
-
-/** Returns all access requests that a command implies. The argument count must match its arity. */
-export function accessRequestsOf(
-  table: CommandLookup,
-  args: readonly Uint8Array[],
-): readonly AccessRequest[] {
-  const named = table.find(args[0]!)!;
-  const command = (args.length > 1 ? findSubcommand(named, args[1]!) : undefined) ?? named;
-  if (command.fullName !== 'dure.transact') return [{ command, args, keys: keysOf(command, args) }];
-  return [{ command, args, keys: [] }, ...accessRequestsOfSteps(table, command, args)];
+/**
+ * A connection may be in a database that its user may not select, if the user or its rules have changed since. It can then only
+ * run the commands that concern the connection itself, such as SELECT and RESET.
+ */
+function needsOfDatabase({ queued, database: selected }: Session, command: Command): readonly Need[] {
+  const database = queued?.database ?? selected;
+  if (database === 0 || categoriesOfCommand(command).has('connection')) return [];
+  return [databaseNeed(database)];
 }
 
 function denialOfCall({ session, context, command, args, isOverridden }: Call): Denial | undefined {
-  const { permissions } = session.account;
-  if (permissions === undefined) return undefined;
+  const { account } = session;
+  if (account.permissions === undefined) return undefined;
   const { table } = context;
-  const prefix = isOverridden ? table.findFull('dure.with')! : undefined;
-  const requests = prefix === undefined ? [] : [{ command: prefix, args: [], keys: [] }];
+  const prefix = isOverridden ? [commandNeed(table.findFull('dure.with')!)] : [];
   // The change feed needs a permission of its own, and none for its key. A queued command can only read a stored key.
   const readsFeed =
     command.readsFeed && session.queued === undefined && context.node.changes.status !== undefined;
-  const own = readsFeed ? [{ command, args, keys: [] }, feedAccessOf(table)] : accessRequestsOf(table, args);
-  return firstDenial(permissions, [...requests, ...own]);
-}
-
-export function firstDenial(
-  permissions: Permissions,
-  requests: readonly AccessRequest[],
-): Denial | undefined {
-  for (const each of requests) {
-    const denial = permissions.denialOf(each);
-    if (denial !== undefined) return denial;
-  }
-  return undefined;
+  const own = readsFeed ? [{ ...commandNeed(command), args }, feedNeed(table)] : needsOfCommand(table, args);
+  return account.denialOf([...prefix, ...own, ...needsOfDatabase(session, command)]);
 }
 
 /** Returns true if the user's current permissions allow the call. */
 export function isPermitted(call: Call): boolean {
   return denialOfCall(call) === undefined;
+}
+
+/** Like `isPermitted`, for a command on one key that has no `Call`. */
+export function isFastPathPermitted(
+  { account, database }: Session,
+  command: Command,
+  args: readonly Uint8Array[],
+): boolean {
+  if (account.permissions === undefined) return true;
+  return account.meets([
+    { kind: 'command', command, args, keys: [byteString(args[1]!)] },
+    databaseNeed(database),
+  ]);
 }
 
 /** Records a denial for ACL LOG. */
@@ -124,7 +62,10 @@ export function recordDenial(
   user: ByteString = session.account.name,
 ): void {
   const client = describeSession(session, node.wall(), node.monotonic());
-  context.scripts.denials.record({ ...denial, context: where, user, client }, node.wall());
+  context.scripts.denials.record(
+    { ...denial, context: where, user, database: session.database, client },
+    node.wall(),
+  );
 }
 
 /** Returns the NOPERM error for a call and logs the denial, or returns undefined if the call is allowed. */
@@ -148,11 +89,10 @@ export function permissionErrorInTransaction(
   exec: Call,
   args: readonly Uint8Array[],
 ): ErrorReply | undefined {
-  const { permissions } = exec.session.account;
-  const denial =
-    permissions === undefined
-      ? undefined
-      : firstDenial(permissions, accessRequestsOf(exec.context.table, args));
+  const { account, database } = exec.session;
+  if (account.permissions === undefined) return undefined;
+  // The transaction begins in the connection's database, and each of its SELECTs is checked as a command.
+  const denial = account.denialOf([...needsOfCommand(exec.context.table, args), databaseNeed(database)]);
   if (denial === undefined) return undefined;
   recordDenial(exec, denial, 'multi');
   return new ErrorReply(
@@ -167,39 +107,45 @@ export function permissionErrorInTransaction(
  */
 export function permissionErrorInScript(
   { table, scripts }: Pick<CommandContext, 'table' | 'scripts'>,
-  { name, permissions }: Account,
+  account: Account,
   args: readonly Uint8Array[],
   wall: number,
   session: () => Session,
 ): ErrorReply | undefined {
-  const denial =
-    permissions === undefined ? undefined : firstDenial(permissions, accessRequestsOf(table, args));
+  if (account.permissions === undefined) return undefined;
+  const denial = account.denialOf(needsOfCommand(table, args));
   if (denial === undefined) return undefined;
-  scripts.denials.record(
-    { ...denial, context: 'lua', user: name, client: describeSession(session(), wall, 0) },
-    wall,
-  );
+  const { name } = account;
+  const client = describeSession(session(), wall, 0);
+  // The script may have selected any database.
+  scripts.denials.record({ ...denial, context: 'lua', user: name, database: undefined, client }, wall);
   return new ErrorReply('ERR', `ACL failure in script: ${formatDenial(denial, name)}`);
 }
 
 /** For `redis.acl_check_cmd`, which logs nothing and accepts a call with too few arguments: only the keys that it has are checked. */
 export function isPermittedInScript(
   table: CommandLookup,
-  { permissions }: Account,
+  account: Account,
   command: Command,
   args: readonly Uint8Array[],
 ): boolean {
-  if (permissions === undefined) return true;
   const { arity, keys } = command.spec;
-  if (args.length >= Math.abs(arity))
-    return firstDenial(permissions, accessRequestsOf(table, args)) === undefined;
+  if (args.length >= Math.abs(arity)) return account.meets(needsOfCommand(table, args));
   const padded = [...args, ...Array.from({ length: Math.abs(arity) - args.length }, () => BYTES_EMPTY)];
   const givenKeys = keys === undefined ? [] : keysOf(command, padded).filter((key) => key !== '');
-  return permissions.denialOf({ command, args, keys: givenKeys }) === undefined;
+  return account.meets([{ kind: 'command', command, args, keys: givenKeys }]);
 }
 
-/** Returns true if the call may read keys that it does not name. */
-export function mayReadAll({ session, command, args }: Call): boolean {
-  const { permissions } = session.account;
-  return permissions === undefined || permissions.canReadAllKeys({ command, args });
+/** Returns true if the call may read keys of its database that it does not name. */
+export function mayReadAll({ session, command }: Call): boolean {
+  return session.account.meets([{ kind: 'all-values', via: command }]);
+}
+
+/** Refuses a call that needs more than its arguments show, and logs the denial. @throws CommandError */
+export function requireOfCall(call: Call, needs: readonly Need[]): void {
+  const { account } = call.session;
+  const denial = account.denialOf(needs);
+  if (denial === undefined) return;
+  recordDenial(call, denial, 'toplevel');
+  refuse(replyOfDenial(denial, account.name));
 }

@@ -13,7 +13,7 @@ import { arityError, errorReply } from '../error-replies.ts';
 import { changeMetadata } from '../execution/metadata-change.ts';
 import { type Call, findCommand, type HandlerTable, matchesArity, replying } from '../table/command.ts';
 import { CATEGORY_NAMES } from '../table/families.ts';
-import { accessRequestsOf, firstDenial, mayReadAll } from './authorization.ts';
+import { needsOfCommand } from './command-needs.ts';
 
 const errorPassword = errorReply(
   'ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096',
@@ -73,22 +73,20 @@ function dryRun({ args, context }: Call): RespValue {
   const command = findCommand(context.table, tokens);
   if (command === undefined) refuse(errorReply(`ERR Command '${utf8Text(tokens[0]!)}' not found`));
   if (!matchesArity(command, tokens)) refuse(arityError(command));
-  const { permissions } = account;
-  const denial =
-    permissions === undefined ? undefined : firstDenial(permissions, accessRequestsOf(context.table, tokens));
+  const denial = account.denialOf(needsOfCommand(context.table, tokens));
   return denial === undefined ? OK : formatDenial(denial, account.name, true);
 }
 
-/** ACL LOG. Entries contain key names, so a user who may not read all keys sees only their own denials. */
-function aclLog(call: Call): RespValue {
-  const { args, context, node, session } = call;
+function aclLog({ args, command, context, node, session }: Call): RespValue {
   const { denials } = context.scripts;
   if (args[2] !== undefined && isWord(args[2], 'RESET')) {
     denials.clear();
     return OK;
   }
   const count = args[2] === undefined ? logCountDefault : clampedIntegerOf(args[2]);
-  return denials.last(Math.max(0, count), node.wall(), mayReadAll(call) ? undefined : session.account.name);
+  return denials.last(Math.max(0, count), node.wall(), (entry) =>
+    session.account.canSeeReported(entry, command),
+  );
 }
 
 function describeMissed(missed: readonly string[]): string {

@@ -5,6 +5,7 @@
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { DoubleReply, mapReply, type RespValue } from '../../resp/value.ts';
+import type { Reported } from '../../users/needs.ts';
 import type { Denial } from '../../users/permissions.ts';
 
 /** Where the denial occurred: in a standalone command, a MULTI/EXEC transaction or a script. */
@@ -13,6 +14,8 @@ export type DenialContext = 'toplevel' | 'multi' | 'lua';
 export interface DenialEvent extends Denial {
   readonly context: DenialContext;
   readonly user: ByteString;
+  /** Where the denied key is; undefined if that is unknown. */
+  readonly database: number | undefined;
   /** A line of CLIENT LIST. Clients parse it, so it is never empty. */
   readonly client: ByteString;
 }
@@ -40,7 +43,7 @@ export class DenialLog {
   readonly counts: Record<Denial['reason'], number> = { command: 0, key: 0, channel: 0, auth: 0 };
 
   /** Records a denial. @param wall wall-clock time in milliseconds */
-  record({ reason, object: fullObject, context, user, client }: DenialEvent, wall: number): void {
+  record({ reason, object: fullObject, context, user, database, client }: DenialEvent, wall: number): void {
     this.counts[reason]++;
     const object = fullObject.slice(0, objectBytesMax);
     const isSame = (entry: Entry): boolean =>
@@ -48,11 +51,22 @@ export class DenialLog {
       entry.context === context &&
       entry.object === object &&
       entry.user === user &&
+      entry.database === database &&
       wall - entry.updatedAt <= mergedMs;
     const existing = this.#entries.slice(0, mergeWindow).find(isSame);
     if (existing === undefined) {
       const times = { createdAt: wall, updatedAt: wall };
-      this.#entries.unshift({ reason, object, context, user, client, ...times, id: this.#next++, count: 1 });
+      this.#entries.unshift({
+        reason,
+        object,
+        context,
+        user,
+        database,
+        client,
+        ...times,
+        id: this.#next++,
+        count: 1,
+      });
       if (this.#entries.length > entriesMax) this.#entries.pop();
       return;
     }
@@ -62,9 +76,11 @@ export class DenialLog {
     this.#entries = [existing, ...this.#entries.filter((entry) => entry !== existing)];
   }
 
-  /** Returns the newest entries. @param user if given, only this user's denials are returned */
-  last(count: number, wall: number, user?: ByteString): readonly RespValue[] {
-    const visible = this.#entries.filter((entry) => user === undefined || entry.user === user);
+  /** Returns the newest of the entries that the reader may see. */
+  last(count: number, wall: number, isVisible: (reported: Reported) => boolean): readonly RespValue[] {
+    const visible = this.#entries.filter(({ user, database, reason }) =>
+      isVisible({ user, database, hasChannels: reason === 'channel' }),
+    );
     return visible.slice(0, count).map((entry) =>
       mapReply({
         count: entry.count,

@@ -208,10 +208,11 @@ function userCountOf(entries: ReadonlyMap<ByteString, Uint8Array>): number {
 /** Disconnects a client that is subscribed to a channel it may no longer access, as Redis does. */
 function closeIfChannelRevoked(session: Session): void {
   const { subscriptions, account } = session;
-  const { permissions } = account;
-  if (permissions === undefined || subscriptions === undefined) return;
+  if (subscriptions === undefined) return;
   const isAllowed = subscriptions.names.every((names, kind) =>
-    [...names].every((name) => permissions.canSeeChannel(name, kind === TOPIC_PATTERN)),
+    [...names].every((channel) =>
+      account.meets([{ kind: 'channel', channel, isPattern: kind === TOPIC_PATTERN }]),
+    ),
   );
   if (!isAllowed) session.link.close('at-once');
 }

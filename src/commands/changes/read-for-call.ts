@@ -5,12 +5,13 @@ import { CursorExpired, FeedOff, type FeedRead, type FeedRecord } from '../../no
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { type FeedPosition, positionText } from '../../rows/feed-position.ts';
 import { replyOfDenial } from '../../users/permissions.ts';
+import { feedNeed } from '../acl/command-needs.ts';
 import { ERROR_UNBLOCKED } from '../blocking/commands.ts';
 import { errorReply, replyOfError } from '../error-replies.ts';
 import { replyValuesBytesMax } from '../execution/node-requests.ts';
 import { replyBytes } from '../monitoring/call-size.ts';
 import type { Call } from '../table/command.ts';
-import { feedAccessOf, readVisible, type VisiblePage } from './visible-feed.ts';
+import { readVisible, type VisiblePage } from './visible-feed.ts';
 
 export interface CallPage extends VisiblePage {
   /** CLIENT UNBLOCK has ended the wait, or the connection has closed. */
@@ -34,7 +35,7 @@ export function readForCall(
 ): void {
   const { node, session } = call;
   const { account } = session;
-  const access = feedAccessOf(call.context.table);
+  const { table } = call.context;
   const mayWait = (read.waitMs ?? 0) > 0;
   let unblocked: 'timeout' | 'error' | undefined;
   const isWanted = (): boolean => unblocked === undefined && !session.closed;
@@ -49,13 +50,13 @@ export function readForCall(
       session.blocked = false;
       session.unblock = undefined;
     }
-    const denial = account.permissions?.denialOf(access);
+    const denial = account.denialOf([feedNeed(table)]);
     if (denial !== undefined) call.reply(replyOfDenial(denial, account.name));
     else if (unblocked === 'error') call.reply(ERROR_UNBLOCKED);
     else if (page === undefined) call.reply(replyOfFeedError(error!));
     else then({ ...page, isUnblocked: !isWanted() });
   };
-  readVisible({ node, account, access }, { ...read, isWanted }, call.guarded(done), until);
+  readVisible({ node, account, table }, { ...read, isWanted }, call.guarded(done), until);
 }
 
 /** Sends a reply that holds these records. One that is too large would close the connection, and the reader would ask for it forever. */

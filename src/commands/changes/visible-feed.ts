@@ -1,37 +1,31 @@
 /** The change feed as one user sees it. Every interface reads the feed through these functions. */
 
-import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import {
+  type FeedCommand,
   type FeedPage,
   type FeedRead,
   type FeedRecord,
   type FeedStatus,
   keyOfCommand,
 } from '../../node/api/changes.ts';
-import { keyInDatabase } from '../../ring/databases.ts';
+import { databasePrefix } from '../../ring/databases.ts';
 import { compareFeedPositions, type FeedPosition } from '../../rows/feed-position.ts';
 import type { Account } from '../../users/account.ts';
-import type { AccessRequest } from '../../users/permissions.ts';
+import { ALL_DATA_NEEDS, databaseNeed, type Need } from '../../users/needs.ts';
+import { feedNeed, snapshotNeeds } from '../acl/command-needs.ts';
 import type { CommandLookup } from '../table/command.ts';
 
 /** The most records of one page, and the default. */
 export const PAGE_RECORDS_MAX = 10_000;
 
-const readArgs = ['dure.changes', 'read'].map(bytesOf);
-
-/** Returns the permission that reading the feed needs, through any interface. */
-export function feedAccessOf(table: Pick<CommandLookup, 'findFull'>): AccessRequest {
-  return { command: table.findFull('dure.changes|read')!, args: readArgs, keys: [] };
-}
-
 export interface FeedReader {
   readonly node: Pick<NodeApi, 'changes' | 'monotonic'>;
   /** Its permissions are consulted for each page, so a change applies to a read that is waiting. */
   readonly account: Account;
-  /** From `feedAccessOf`. */
-  readonly access: AccessRequest;
+  readonly table: CommandLookup;
 }
 
 export interface VisiblePage extends FeedPage {
@@ -41,25 +35,34 @@ export interface VisiblePage extends FeedPage {
 
 export type VisiblePageDone = (error: CodedError | undefined, page: VisiblePage | undefined) => void;
 
-/** Removes the commands on keys that the user may not read, and the records that have no other. A flush concerns every user. */
+/** Returns true if no record is hidden from the user. One who may take a snapshot of all databases may also follow their changes. */
+export function seesWholeFeed(account: Account, table: CommandLookup): boolean {
+  if (!account.meets([{ kind: 'all-values', via: feedNeed(table).command }])) return false;
+  return account.meets(ALL_DATA_NEEDS) || account.meets(snapshotNeeds(table));
+}
+
+/** Removes the commands on keys that the user may not read, and the records that have no other. */
 function visibleRecords(
-  { account, access }: FeedReader,
+  { account, table }: FeedReader,
   records: readonly FeedRecord[],
 ): readonly FeedRecord[] {
-  const { permissions } = account;
-  if (permissions === undefined || permissions.canReadAllKeys(access)) return records;
-  if (permissions.denialOf(access) !== undefined) return [];
+  if (seesWholeFeed(account, table)) return records;
+  const reading = feedNeed(table);
+  if (!account.meets([reading])) return [];
+  const needOf = (command: FeedCommand): Need => {
+    const key = keyOfCommand(command);
+    // A flush concerns every user of its database. FLUSHALL is recorded in database 0, which all users have.
+    if (key === undefined) return databaseNeed(command.database);
+    return { kind: 'value', key: databasePrefix(command.database) + key, via: reading.command };
+  };
   return records.flatMap((record) => {
-    const commands = record.commands.filter((command) => {
-      const key = keyOfCommand(command);
-      return key === undefined || permissions.canReadKeyWith(access, key);
-    });
+    const commands = record.commands.filter((command) => account.meets([needOf(command)]));
     return commands.length === 0 ? [] : { ...record, commands };
   });
 }
 
 /**
- * Like `ChangesApi.read`, but continues past the pages that have nothing for the user. The caller checks `reader.access` before the read
+ * Like `ChangesApi.read`, but continues past the pages that have nothing for the user. The caller checks `feedNeed` before the read
  * and after it: a user who has lost it gets an empty page, whose cursor must not be passed on.
  * @param until the read ends once its cursor reaches this position. The page may still have later records.
  */
@@ -69,10 +72,10 @@ export function readVisible(
   done: VisiblePageDone,
   until?: FeedPosition,
 ): void {
-  const { node, account, access } = reader;
+  const { node, account, table } = reader;
   const { waitMs = 0, isWanted } = read;
   const deadline = node.monotonic() + waitMs;
-  const isPermitted = (): boolean => account.permissions?.denialOf(access) === undefined;
+  const isPermitted = (): boolean => account.meets([feedNeed(table)]);
   const mayContinue = (): boolean => isPermitted() && isWanted?.() !== false;
   let end = until;
 
@@ -111,9 +114,8 @@ export function readVisible(
 }
 
 /** Omits the prefixes under which the user can access no key. If the feed has only such prefixes, none of the user's keys is covered. */
-export function visibleStatus(status: FeedStatus, { permissions }: Account): FeedStatus {
-  if (permissions === undefined) return status;
-  const isVisible = (prefix: ByteString): boolean => permissions.canSeePrefix(keyInDatabase(prefix));
+export function visibleStatus(status: FeedStatus, account: Account): FeedStatus {
+  const isVisible = (prefix: ByteString): boolean => account.canSeePrefix(prefix);
   const prefixes = status.prefixes.filter(isVisible);
   const hasNone = prefixes.length === 0 && status.prefixes.length > 0;
   return { ...status, prefixes, uncovered: hasNone ? [''] : status.uncovered.filter(isVisible) };

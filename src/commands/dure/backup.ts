@@ -11,8 +11,8 @@ import {
 import { isLinearizablePolicy } from '../../policy/policy.ts';
 import { ErrorReply, mapReply, OK } from '../../resp/value.ts';
 import { positionText } from '../../rows/feed-position.ts';
-import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { seesWholeFeed } from '../changes/visible-feed.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 
@@ -29,7 +29,10 @@ const errorLocation = errorReply(
 const errorId = errorReply(
   'ERR the id must have 1 to 128 printable ASCII characters and no spaces; nothing was recorded',
 );
-const errorKeys = new ErrorReply('NOPERM', 'archiving the change feed needs read access to all keys (%R~*)');
+const errorKeys = new ErrorReply(
+  'NOPERM',
+  'archiving the change feed needs +dure.changes|read, and read access to all keys (%R~*) of all databases (+select)',
+);
 const errorClock = new ErrorReply(
   'TRYAGAIN',
   'the clock of this node disagrees with the others; use another node',
@@ -82,7 +85,7 @@ function feed(call: Call): void {
     call.reply(null);
     return;
   }
-  if (!mayReadAll(call)) refuse(errorKeys);
+  if (!seesWholeFeed(call.session.account, call.context.table)) refuse(errorKeys);
   // The archive would claim to be complete until a wrong time.
   if (node.isClockSkewed === true) refuse(errorClock);
   const policyPrefixes = (isCovered: boolean): ByteString[] =>

@@ -171,6 +171,8 @@ function stepOf(key: ByteString, word: Uint8Array, argument: Uint8Array): Step {
     case 'COMMAND':
       return collectionCommandOf(argument) === undefined ? refuse(errorStep) : { key, name: step, argument };
     case 'SET':
+    case 'SETJSON':
+    case 'DOCUMENT':
     case 'VALUE':
     case 'PATCH':
       return { key, name: step, argument };

@@ -57,7 +57,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
     complexity: 'O(N) for N steps',
     syntax: '(step=key word argument)...',
     differs:
-      'The preconditions are `EXISTS`, `ABSENT`, `VERSION` (a context returned by `DURE.GET`) and `VALUE` (exact bytes). The actions are `GET`, `SET`, `PEXPIRE` (milliseconds from now), `DEL`, `INCRBY`, `COMMAND` (a collection command, encoded as the TypeScript client and the HTTP API do), `PATCH` (a JSON Patch, as over HTTP) and `KEEPTTL` (after `SET`: an existing key keeps its expiry). A `SET` fails if its key has a `VERSION` step and holds a JSON document. A step that needs no argument takes an empty string. Returns `failed` and `results`, as a map in RESP3. `failed` lists the zero-based indices of the steps that failed; if there are any, nothing was written. `results` has one entry per step: the value for `GET`, the sum for `INCRBY`, the reply for `COMMAND`, a JSON array of sums for `PATCH`, and otherwise null. After a failed `PATCH`, it has an error code and a message. Use it instead of `WATCH`, `MULTI` and `EXEC` on shared connections.',
+      'The preconditions are `EXISTS`, `ABSENT`, `VERSION` (a context returned by `DURE.GET`) and `VALUE` (exact bytes). The actions are `GET`, `SET`, `SETJSON` (like `SET`, but a JSON document stays a document), `DOCUMENT` (writes a JSON document, and fails on another type), `PEXPIRE` (milliseconds from now), `DEL`, `INCRBY`, `COMMAND` (a collection command, encoded as the TypeScript client and the HTTP API do), `PATCH` (a JSON Patch, as over HTTP) and `KEEPTTL` (after a write: an existing key keeps its expiry). A `SET` fails if its key has a `VERSION` step and holds a JSON document. A step that needs no argument takes an empty string. Returns `failed` and `results`, as a map in RESP3. `failed` lists the zero-based indices of the steps that failed; if there are any, nothing was written. `results` has one entry per step: the value for `GET`, the sum for `INCRBY`, the reply for `COMMAND`, a JSON array of sums for `PATCH`, and otherwise null. After a failed `PATCH`, `SETJSON` or `DOCUMENT`, it has an error code and a message. Use it instead of `WATCH`, `MULTI` and `EXEC` on shared connections.',
   },
   {
     name: 'dure.consistency',
@@ -181,7 +181,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
         complexity: 'O(N) for N policies',
         order: 'free',
         differs:
-          'Returns a list of maps with `prefix` (empty for the default), `policy`, `origin` (`default`, `config` or `run-time`) and `set-at` (Unix time in milliseconds, or 0 unless set at run time).',
+          'Returns a list of maps with `prefix` (empty for the default), `policy`, `origin` (`default`, `config` or `run-time`) and `set-at` (Unix time in milliseconds, or 0 unless set at run time). It omits the prefixes under which the user can access no key.',
       },
       {
         name: 'visible',
@@ -191,8 +191,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
         summary: "List the policies that can apply to the user's keys",
         complexity: 'O(N) for N policies',
         order: 'free',
-        differs:
-          'Like `DURE.POLICY LIST`, but not an administrator command. It omits the prefixes under which the user can access no key.',
+        differs: 'Like `DURE.POLICY LIST`, but not an administrator command.',
       },
       {
         name: 'get',

@@ -9,9 +9,15 @@ import type { Policy } from '../../policy/policy.ts';
 import { policyFromText, policyText } from '../../policy/policy-text.ts';
 import { mapReply, type RespValue } from '../../resp/value.ts';
 import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
+import type { Account } from '../../users/account.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { ERROR_SYNTAX } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
+
+/** Returns true if the policy can apply to a key of the user. The default policy names no key. */
+export function canSeePolicy(account: Account, { prefix }: PolicyEntry): boolean {
+  return prefix === '' || account.canSeePrefix(prefix);
+}
 
 function entryReply(call: Call, { prefix, policy, origin, time }: PolicyEntry): RespValue {
   return mapReply({
@@ -30,18 +36,8 @@ function entriesOf({ node, session }: Call): readonly PolicyEntry[] {
 }
 
 function list(call: Call): void {
-  call.reply(entriesOf(call).map((entry) => entryReply(call, entry)));
-}
-
-function visible(call: Call): void {
-  const { permissions } = call.session.account;
-  const isVisible = ({ prefix }: PolicyEntry): boolean =>
-    permissions?.canSeePrefix(keyInDatabase(prefix)) ?? true;
-  call.reply(
-    entriesOf(call)
-      .filter(isVisible)
-      .map((entry) => entryReply(call, entry)),
-  );
+  const visible = entriesOf(call).filter((entry) => canSeePolicy(call.session.account, entry));
+  call.reply(visible.map((entry) => entryReply(call, entry)));
 }
 
 /** Returns the prefix argument, qualified with the connection's database. */
@@ -86,7 +82,7 @@ function unset(call: Call): void {
 
 export const POLICY_HANDLERS: HandlerTable = {
   'dure.policy|list': list,
-  'dure.policy|visible': visible,
+  'dure.policy|visible': list,
   'dure.policy|get': get,
   'dure.policy|set': set,
   'dure.policy|unset': unset,

@@ -2,17 +2,20 @@
 
 import { isOpenRequest } from '../../node/services/snapshots/codec.ts';
 import { ErrorReply } from '../../resp/value.ts';
-import { mayReadAll } from '../acl/authorization.ts';
+import { snapshotNeeds } from '../acl/command-needs.ts';
 import { refuse } from '../arguments.ts';
 import type { Call, CommandSpec, HandlerTable } from '../table/command.ts';
 import { commandFamily } from '../table/families.ts';
 
-const errorKeys = new ErrorReply('NOPERM', 'a snapshot needs read access to all keys (%R~*)');
+const errorKeys = new ErrorReply(
+  'NOPERM',
+  'a snapshot needs read access to all keys (%R~*), and no rule that takes SELECT away',
+);
 
 function snapshot(call: Call): void {
   const { node, session, context } = call;
   const request = call.args[2]!;
-  const isAllowed = mayReadAll(call);
+  const isAllowed = session.account.meets(snapshotNeeds(context.table));
   if (isOpenRequest(request)) {
     const requester = { user: session.account.name, from: session.address };
     context.audit?.logAction(requester, 'dure.snapshot', '', isAllowed ? 'done' : 'NOPERM');
@@ -35,6 +38,6 @@ export const SNAPSHOT_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
     syntax: 'node request',
     order: 'free',
     differs:
-      'Internal to `dure backup` and `dure export`, and their permission. It also needs read access to all keys. The request and reply are binary, and may change between releases.',
+      'Internal to `dure backup` and `dure export`, and their permission. It also needs read access to all keys, and covers all databases. The request and reply are binary, and may change between releases.',
   },
 ]);

@@ -105,6 +105,11 @@ export function markRetry(step: Uint8Array): void {
   step[0] = step[0]! | STEP_RETRY;
 }
 
+/** Returns the database of an encoded step, which need not be valid. */
+export function databaseOfStep(step: Uint8Array): number | undefined {
+  return step[1];
+}
+
 /** Returns true if an encoded step replaces its key by a string, whatever the key holds. */
 export function isOverwrite(step: Uint8Array): boolean {
   const [flags = 0, , kind] = step;

@@ -7,7 +7,6 @@ import { memoized } from '../../base/memoized.ts';
 import { type ErrorReply, MapReply, mapReply, OK, type RespValue, VerbatimReply } from '../../resp/value.ts';
 import { keyInDatabase } from '../../ring/databases.ts';
 import { SLOT_COUNT } from '../../ring/slots.ts';
-import { mayReadAll } from '../acl/authorization.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import { type Call, type Command, type HandlerTable, replying } from '../table/command.ts';
@@ -19,15 +18,14 @@ const errorCount = errorReply('ERR count should be greater than or equal to -1')
 const errorType = errorReply('ERR type should be one of the following: slow, large-request, large-reply');
 const logCountDefault = 10;
 
-/**
- * Returns log entries. They contain keys and values, so a user who may not read all keys sees only their own
- * commands.
- */
+/** Returns the log entries that the user may see. */
 function logEntries(call: Call, log: CallLog, given: Uint8Array | undefined): RespValue {
   const count = given === undefined ? logCountDefault : clampedIntegerOf(given, errorCount);
   if (count < -1) refuse(errorCount);
-  const user = mayReadAll(call) ? undefined : call.session.account.name;
-  return log.last(count === -1 ? log.length : count, user);
+  const { session, command } = call;
+  return log.last(count === -1 ? log.length : count, (entry) =>
+    session.account.canSeeReported(entry, command),
+  );
 }
 
 function logOf({ statistics }: { readonly statistics: Statistics }, type: Uint8Array): CallLog {
@@ -205,7 +203,7 @@ function hotKeys({ context, node, session }: Call): RespValue {
   const reply = (by: 'time' | 'bytes'): RespValue =>
     usage
       .heaviest(by)
-      .filter(({ key }) => session.account.canSeeKey(keyInDatabase(key)))
+      .filter(({ key }) => session.account.canSeeKey(key))
       .slice(0, options.count)
       .flatMap(({ key, weight }) => [bytesOf(keyInDatabase(key)), round(weight)]);
   const spent = (now: number, before: number): number => Math.max(0, round((now - before) * 1000));

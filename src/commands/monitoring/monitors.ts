@@ -1,6 +1,8 @@
 /** MONITOR: sends the commands that this node receives to the connections that have asked for them. */
 
 import { bytesOf } from '../../base/bytes.ts';
+import { commandNeed } from '../../users/needs.ts';
+import { reportedOf } from '../acl/command-needs.ts';
 import type { Session } from '../session/session.ts';
 import type { Call, Command } from '../table/command.ts';
 
@@ -25,7 +27,7 @@ export function feedMonitors(call: Call): void {
   let line: Uint8Array | undefined;
   for (const session of statistics.monitors) {
     if (session.closed || !session.isMonitor) statistics.monitors.delete(session);
-    else if (isShown(call.command) && maySee(session, table.findFull('monitor')!, call.session)) {
+    else if (isShown(call.command) && maySee(session, table.findFull('monitor')!, call)) {
       line ??= lineOf(call);
       session.link.push(line);
     }
@@ -37,12 +39,11 @@ function isShown({ flags, fullName }: Command): boolean {
   return !flags.has('admin') && fullName !== 'migrate';
 }
 
-/** As in SLOWLOG, a user who may not read all keys sees only their own commands. */
-function maySee({ account }: Session, command: Command, sender: Session): boolean {
-  const { permissions } = account;
-  if (permissions === undefined) return true;
-  if (permissions.denialOf({ command, args: [], keys: [] }) !== undefined) return false;
-  return sender.account.name === account.name || permissions.canReadAllKeys({ command, args: [] });
+/** The monitor's permissions may have changed since it began. */
+function maySee({ account }: Session, monitor: Command, { session, command }: Call): boolean {
+  return (
+    account.meets([commandNeed(monitor)]) && account.canSeeReported(reportedOf(session, command), monitor)
+  );
 }
 
 function lineOf({ session, command, args, node }: Call): Uint8Array {

@@ -6,17 +6,17 @@
 import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
 import { Slab } from '../../base/slab.ts';
 import type { RespValue } from '../../resp/value.ts';
+import type { Reported } from '../../users/needs.ts';
 
 const lengthDefault = 128;
 const argumentsMax = 32;
 const argumentBytesMax = 128;
 
-export interface LoggedCall {
+export interface LoggedCall extends Reported {
   readonly args: readonly Uint8Array[];
   /** The client's address. */
   readonly address: string;
   readonly name: ByteString;
-  readonly user: ByteString;
   /** Wall-clock time in milliseconds. */
   readonly endedAt: number;
   /** The duration in microseconds, or the size in bytes. */
@@ -56,9 +56,19 @@ export class CallLog {
     this.#entries = this.#entries.slice(this.#entries.length - this.length);
   }
 
-  record({ args, address, name, user, endedAt, amount }: LoggedCall): void {
+  record({ args, address, name, user, database, hasChannels, endedAt, amount }: LoggedCall): void {
     const truncatedArgs = encodeTruncatedArgs(args, this.#slab);
-    this.#entries.push({ id: this.#next++, truncatedArgs, address, name, user, endedAt, amount });
+    this.#entries.push({
+      id: this.#next++,
+      truncatedArgs,
+      address,
+      name,
+      user,
+      database,
+      hasChannels,
+      endedAt,
+      amount,
+    });
     if (this.#entries.length > 2 * this.#lengthMax) this.#trim();
   }
 
@@ -66,11 +76,10 @@ export class CallLog {
     return Math.min(this.#entries.length, this.#lengthMax);
   }
 
-  /** Returns the newest entries. @param user if given, only this user's commands are returned */
-  last(count: number, user?: ByteString): readonly RespValue[] {
+  /** Returns the newest of the entries that the reader may see. */
+  last(count: number, isVisible: (reported: Reported) => boolean): readonly RespValue[] {
     this.#trim();
-    const visible = this.#entries.filter((entry) => user === undefined || entry.user === user);
-    return visible.reverse().slice(0, count).map(entryReply);
+    return this.#entries.filter(isVisible).reverse().slice(0, count).map(entryReply);
   }
 
   clear(): void {

@@ -14,7 +14,7 @@ import { KIND_STRING, type RowBody } from '../../rows/row.ts';
 import { kindName } from '../keys/type-names.ts';
 import { checkStringSize, jsonOfString, NotJson } from './stored-json.ts';
 
-/** Why a patch was not applied. The codes are those of the HTTP API, and part of the reply of DURE.TRANSACT. */
+/** Why a patch was not applied, or a document not written. The codes are those of the HTTP API, and part of the reply of DURE.TRANSACT. */
 export interface PatchFailure {
   readonly code: 'not-found' | 'siblings' | 'wrong-type' | 'patch-failed' | 'invalid';
   readonly message: string;
@@ -36,7 +36,7 @@ export interface PatchedKey {
 export function patchedKey(
   view: KeysView,
   key: ByteString,
-  pending: { readonly body: RowBody | undefined } | undefined,
+  pending: { readonly body: RowBody | undefined; readonly isDocument?: boolean } | undefined,
   patch: Uint8Array,
   budget: ScanBudget,
 ): PatchedKey | PatchFailure {
@@ -56,7 +56,7 @@ export function patchedKey(
       const text = jsonOfString(stringOf(view, key, before), budget);
       return resultOf(before, text, patched(text, operations, budget));
     }
-    const text = documentOf(view.collection(key))!;
+    const text = pending?.isDocument === true ? before.value : documentOf(view.collection(key))!;
     const canonical = operations.map((each) =>
       'value' in each ? { ...each, value: canonicalJson(each.value) } : each,
     );

@@ -10,6 +10,7 @@ import { matchesGlob, PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, type TopicKind } from '../../node/api/pubsub.ts';
 import { type ErrorReply, PushReply, Replies, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
+import { notificationNeeds } from '../../users/needs.ts';
 import { refuse } from '../arguments.ts';
 import { masterOf, slotMapOf } from '../cluster/slot-map.ts';
 import { errorReply, replyOfError, subcommandError } from '../error-replies.ts';
@@ -148,9 +149,10 @@ function listing(kind: TopicKind): (call: Call) => void {
     if (args.length > 3) refuse(subcommandError('PUBSUB', call.text(1).toUpperCase()));
     const pattern = args.length > 2 ? call.text(2) : '*';
     checkName(TOPIC_PATTERN, pattern);
-    const { permissions } = call.session.account;
+    const { account } = call.session;
     const isVisible = (name: ByteString): boolean =>
-      matchesGlob(pattern, name) && (permissions === undefined || permissions.canSeeChannel(name));
+      matchesGlob(pattern, name) &&
+      account.meets([{ kind: 'channel', channel: name }, ...notificationNeeds(name)]);
     call.reply([...node.pubsub.names(kind)].filter(isVisible).map(bytesOf));
   };
 }

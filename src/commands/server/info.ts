@@ -11,6 +11,8 @@ import type { NodeStats } from '../../node/api/api.ts';
 import { lastBackupOf } from '../../node/api/last-backup.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
 import { VerbatimReply } from '../../resp/value.ts';
+import { ALL_DATA_NEEDS } from '../../users/needs.ts';
+import { withoutKeyNames } from '../acl/hidden-prefixes.ts';
 import { recordInfoCall } from '../cluster/glide.ts';
 import type { Session } from '../session/session.ts';
 import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
@@ -56,7 +58,10 @@ class InfoSnapshot {
   }
 
   get status(): NodeStatus {
-    this.#status ??= this.#context.node.status();
+    if (this.#status === undefined) {
+      const status = this.#context.node.status();
+      this.#status = this.session.account.meets(ALL_DATA_NEEDS) ? status : withoutKeyNames(status);
+    }
     return this.#status;
   }
 }

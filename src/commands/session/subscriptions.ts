@@ -1,6 +1,6 @@
 /** The pub/sub subscriptions of one connection, and the delivery of messages to it. */
 
-import { type ByteString, ByteWriter, byteString, bytesOf } from '../../base/bytes.ts';
+import { type ByteString, ByteWriter, bytesOf } from '../../base/bytes.ts';
 import {
   type Message,
   type PubSubApi,
@@ -13,6 +13,7 @@ import {
 import { encodeReply } from '../../resp/encoder.ts';
 import { PushReply } from '../../resp/value.ts';
 import type { Account } from '../../users/account.ts';
+import { notificationNeeds } from '../../users/needs.ts';
 import { MessageOrder } from './message-order.ts';
 
 /** The message type, by subscription kind. */
@@ -70,17 +71,9 @@ export class Subscriptions implements Subscriber {
   }
 }
 
-const keyspaceChannel = /^__key(space|event)@\d+__:/;
-
-/**
- * Returns true if the user may receive a message. A keyspace event requires access to its key, which is in
- * the channel name or the payload.
- */
-export function mayReceive({ permissions }: Account, { channel, payload }: Message): boolean {
-  if (permissions === undefined) return true;
-  const [prefix, kind] = keyspaceChannel.exec(channel) ?? [];
-  if (prefix === undefined) return true;
-  return permissions.canSeeKey(kind === 'space' ? channel.slice(prefix.length) : byteString(payload));
+/** Returns true if the user may receive a message of a channel to which it has subscribed. */
+export function mayReceive(account: Account, { channel, payload }: Message): boolean {
+  return account.permissions === undefined || account.meets(notificationNeeds(channel, payload));
 }
 
 function pushOf({ kind, name, channel, payload }: Message): PushReply {

@@ -158,7 +158,7 @@ export class Tracking implements CachingClient {
       if (this.#session.protocol === 3) send(this.#session, ['tracking-redir-broken', target.id]);
       return;
     }
-    const visible = changed?.map(keyInDatabase).filter((key) => target.account.canSeeKey(key));
+    const visible = changed?.filter((key) => target.account.canSeeKey(key)).map(keyInDatabase);
     if (visible?.length === 0) return;
     const keys = visible?.map(bytesOf) ?? null;
     if (target.protocol === 3) send(target, ['invalidate', keys]);

@@ -100,7 +100,7 @@ export function storedKeysOf(
 }
 
 /** Returns the target database of COPY or MOVE, if it names a valid one. */
-function targetOf({ fullName }: Command, args: readonly Uint8Array[]): number | undefined {
+export function targetOf({ fullName }: Command, args: readonly Uint8Array[]): number | undefined {
   if (fullName === 'move') return parseDatabase(args[2]!);
   let named: number | undefined;
   for (let at = 3; at + 1 < args.length; at++)

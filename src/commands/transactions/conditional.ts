@@ -11,6 +11,8 @@
  * | `VALUE` bytes     | the key has this value                                                 | null          |
  * | `GET`             | reads the value                                                        | value or null |
  * | `SET` value       | writes the value                                                       | null          |
+ * | `SETJSON` JSON    | writes the value, as a document if the key holds one                   | null          |
+ * | `DOCUMENT` JSON   | writes a document, unless the key holds another type                   | null          |
  * | `PEXPIRE` ms      | sets the TTL, if the key exists                                        | null          |
  * | `DEL`             | deletes the key                                                        | null          |
  * | `INCRBY` number   | adds to a 64-bit integer; a missing key counts as 0                    | the sum       |
@@ -59,6 +61,7 @@ import {
   KIND_STRING,
   type RowBody,
 } from '../../rows/row.ts';
+import { documentTextOf, putDocument } from '../objects/document-step.ts';
 import { encodePatchFailure, patchedKey } from '../objects/patch-step.ts';
 import { TRANSACTION_BYTES_MAX } from '../session/queued-commands.ts';
 import { incremented } from '../strings/integer.ts';
@@ -80,6 +83,8 @@ export const STEP_NAMES = [
   'COMMAND',
   'PATCH',
   'KEEPTTL',
+  'SETJSON',
+  'DOCUMENT',
 ] as const;
 export type StepName = (typeof STEP_NAMES)[number];
 
@@ -98,7 +103,7 @@ export interface TransactResult {
    * INCRBY on the wrong type). If empty, all steps were applied; otherwise none was.
    */
   readonly failed: readonly number[];
-  /** One result per step, if the transaction was applied. After a failed PATCH, the code and the message of its failure. */
+  /** One result per step, if the transaction was applied. After a failed PATCH, SETJSON or DOCUMENT, the code and the message of its failure. */
   readonly results: readonly StepResult[];
 }
 
@@ -202,18 +207,21 @@ interface PendingWrite {
   /** See `KeysView.put`. */
   readonly isNew: boolean;
   readonly isSum?: boolean;
+  /** The value of `body` is the text of a document. */
+  readonly isDocument?: boolean;
 }
 
 /** The keyspace event of each step. */
 const events: Partial<Readonly<Record<StepName, string>>> = {
   SET: 'set',
+  DOCUMENT: 'json.set',
   PEXPIRE: 'expire',
   DEL: 'del',
   INCRBY: 'incrby',
 };
 
 function isWrite({ name }: Step): boolean {
-  return name === 'COMMAND' || name === 'PATCH' || name in events;
+  return name === 'COMMAND' || name === 'PATCH' || name === 'SETJSON' || name in events;
 }
 
 /** Buffers the writes of a transaction, which are applied only after its last step succeeds. */
@@ -270,7 +278,9 @@ class WriteBuffer {
     }
     const { before, text, sums } = outcome;
     if (text === undefined) return sums;
-    if (before.kind === KIND_JSON) {
+    if (before.kind === KIND_JSON && this.#pending.get(key)?.isDocument === true)
+      this.#change(key, { ...before, value: text });
+    else if (before.kind === KIND_JSON) {
       const collection = this.#view.collection(key);
       this.#opened.push({ collection, changes: collection.changes });
       setDocument(collection, text);
@@ -279,14 +289,32 @@ class WriteBuffer {
     return sums;
   }
 
+  #document(key: ByteString, value: Uint8Array): StepResult | undefined {
+    const text = documentTextOf(value, this.#kindOf(key));
+    if ('code' in text) {
+      this.failure = encodePatchFailure(text);
+      return undefined;
+    }
+    this.#pending.set(key, {
+      body: { kind: KIND_JSON, value: text, expireAt: 0 },
+      isNew: true,
+      isDocument: true,
+    });
+    return null;
+  }
+
   /** A key that did not exist keeps the expiry that the transaction or its policy gives it. */
   #keepExpiry(key: ByteString): void {
-    const body = this.#pending.get(key)?.body;
+    const pending = this.#pending.get(key);
     const [newest] = this.#view.versions(key, true).versions;
-    if (body === undefined || newest === undefined) return;
+    if (pending?.body === undefined || newest === undefined) return;
     const { expireAt } = newest;
     // A new value without an expiry would get that of the policy.
-    this.#pending.set(key, { body: { ...body, expireAt }, isNew: expireAt !== 0 });
+    this.#pending.set(key, {
+      body: { ...pending.body, expireAt },
+      isNew: expireAt !== 0,
+      isDocument: pending.isDocument === true,
+    });
   }
 
   #get(key: ByteString): RowBody | undefined {
@@ -304,20 +332,31 @@ class WriteBuffer {
         ? this.#view.isUnknown?.(key) === true || exists(this.#view, key)
         : pending.body !== undefined;
     if (existed) this.events.push(bytesOf(key), event);
-    else if (name === 'SET' || name === 'INCRBY') this.events.push(bytesOf(key), 'new', bytesOf(key), event);
+    else if (name === 'SET' || name === 'DOCUMENT' || name === 'INCRBY')
+      this.events.push(bytesOf(key), 'new', bytesOf(key), event);
   }
 
   /** Buffers a write that derives from the current value. */
   #change(key: ByteString, body: RowBody, isSum = false): void {
     const before = this.#pending.get(key);
     const isNew = before?.isNew === true;
-    this.#pending.set(key, { body, isNew, isSum: !isNew && (isSum || before?.isSum === true) });
+    this.#pending.set(key, { ...before, body, isNew, isSum: !isNew && (isSum || before?.isSum === true) });
+  }
+
+  #kindOf(key: ByteString): number | undefined {
+    const pending = this.#pending.get(key);
+    return (pending === undefined ? this.#view.versions(key, true).versions[0] : pending.body)?.kind;
   }
 
   holdsDocument(key: ByteString): boolean {
-    const pending = this.#pending.get(key);
-    const body = pending === undefined ? this.#view.versions(key, true).versions[0] : pending.body;
-    return body?.kind === KIND_JSON;
+    return this.#kindOf(key) === KIND_JSON;
+  }
+
+  /** Turns `SETJSON` into the step that suits the type of its key. Like `SET`, it also writes a key whose replicas are unreachable. */
+  resolved(step: Step): Step {
+    if (step.name !== 'SETJSON') return step;
+    const isKnown = this.#pending.has(step.key) || this.#view.isUnknown?.(step.key) !== true;
+    return { ...step, name: isKnown && this.holdsDocument(step.key) ? 'DOCUMENT' : 'SET' };
   }
 
   /** Executes a step, and returns its result, or undefined if it fails. */
@@ -331,6 +370,8 @@ class WriteBuffer {
       case 'SET':
         this.#pending.set(key, { body: { kind: KIND_STRING, value: argument, expireAt: 0 }, isNew: true });
         return null;
+      case 'DOCUMENT':
+        return this.#document(key, argument);
       case 'PEXPIRE': {
         const current = this.#get(key);
         const expireAt = Math.min(this.#view.wall + Number(byteString(argument)), EXPIRE_AT_MAX);
@@ -363,8 +404,9 @@ class WriteBuffer {
   }
 
   write(): void {
-    for (const [key, { body, isNew, isSum }] of this.#pending) {
-      if (body !== undefined) this.#view.put(key, body, isNew, isSum);
+    for (const [key, { body, isNew, isSum, isDocument }] of this.#pending) {
+      if (body !== undefined && isDocument === true) putDocument(this.#view, key, body, isNew);
+      else if (body !== undefined) this.#view.put(key, body, isNew, isSum);
       else this.#view.put(key, exists(this.#view, key) ? BODY_TOMBSTONE : BODY_DELETE_UNSEEN, true);
     }
   }
@@ -385,7 +427,8 @@ export const conditionalTransaction = (perform: CommandRunner): TransactionFunct
     const results: StepResult[] = [];
     const readKeys = new Set(steps.filter(({ name }) => name === 'VERSION').map(({ key }) => key));
     let bytes = 0;
-    for (const [at, step] of steps.entries()) {
+    for (const [at, given] of steps.entries()) {
+      const step = buffer.resolved(given);
       if (wantsEvents) buffer.recordEvents(step);
       const isRefused = step.name === 'SET' && readKeys.has(step.key) && buffer.holdsDocument(step.key);
       const result = isRefused ? undefined : buffer.execute(step);

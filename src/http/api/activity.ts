@@ -1,7 +1,6 @@
 /**
- * `GET /v1/activity`: current client activity on this node, for the status page. The response includes keys
- * and commands of all users, so it requires an administrator: a user who may list policies, which takes the
- * same permissions as SLOWLOG.
+ * `GET /v1/activity`: current client activity on this node, for the status page. It is for administrators, who see the keys and
+ * commands that HOTKEYS and SLOWLOG would show them.
  *
  * The node samples activity only while this route is polled (`src/commands/monitoring/activity.ts`).
  */
@@ -12,7 +11,10 @@ import type { Statistics } from '../../commands/monitoring/statistics.ts';
 import type { CommandLookup } from '../../commands/table/command.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
+import type { Reported } from '../../users/needs.ts';
 import type { Authenticator } from './authentication.ts';
+import { LIST_POLICIES, needing } from './route-access.ts';
+import type { UserNode } from './user-node.ts';
 
 /** The parts of the command dispatcher that this route reads. */
 export interface ActivitySources {
@@ -88,11 +90,11 @@ export function addActivityRoute(
   authenticator: Authenticator,
   sources: ActivitySources,
 ): void {
-  app.get('/activity', async (request, reply) => {
-    authenticator.nodeFor(request).policies();
+  app.get('/activity', needing(LIST_POLICIES), async (request, reply) => {
+    const user = authenticator.nodeFor(request);
     return reply
       .header('cache-control', 'no-store')
-      .send({ ...activityResponse(node, sources), ...changeRequester(node, authenticator) });
+      .send({ ...activityResponse(node, user, sources), ...changeRequester(node, authenticator) });
   });
 }
 
@@ -105,12 +107,17 @@ function changeRequester(
   return { changeAskedBy: { user: displayText(user), from } };
 }
 
-function activityResponse(node: NodeApi, { statistics, table }: ActivitySources): ActivityResponse {
+function activityResponse(
+  node: NodeApi,
+  user: UserNode,
+  { statistics, table }: ActivitySources,
+): ActivityResponse {
   const now = node.monotonic();
   const activity = statistics.watch(now);
   const { reads, writes, updates, ...stats } = node.stats();
   const { copiedKeys } = node;
-  const { user, system } = process.cpuUsage();
+  const cpu = process.cpuUsage();
+  const isVisible = (reported: Reported): boolean => user.canSeeLogged(reported);
   return {
     node: node.id,
     clockMs: now,
@@ -121,24 +128,27 @@ function activityResponse(node: NodeApi, { statistics, table }: ActivitySources)
     hits: statistics.keyspaceHits,
     misses: statistics.keyspaceMisses,
     memoryBytes: process.memoryUsage.rss(),
-    processorMs: (user + system) / 1000,
+    processorMs: (cpu.user + cpu.system) / 1000,
     commands: table.all.flatMap(({ index, fullName }): readonly CommandActivity[] => {
       const calls = statistics.calls[index]!;
       if (calls === 0) return [];
       const { p50Ms = null, p99Ms = null } = activity.latencyOf(index) ?? {};
       return [{ name: fullName, calls, failed: statistics.failed[index]!, p50Ms, p99Ms }];
     }),
-    keys: activity.hotKeys(now).map(({ key, ...rates }) => ({
-      key: displayText(keyInDatabase(key)),
-      db: databaseOf(key),
-      ...rates,
-      ...(copiedKeys.includes(key) ? ({ isCopied: true } as const) : {}),
-    })),
-    slow: statistics.slowLog.last(slowCommandsMax).map((entry) => {
+    keys: activity
+      .hotKeys(now)
+      .filter(({ key }) => user.canSeeKey(key))
+      .map(({ key, ...rates }) => ({
+        key: displayText(keyInDatabase(key)),
+        db: databaseOf(key),
+        ...rates,
+        ...(copiedKeys.includes(key) ? ({ isCopied: true } as const) : {}),
+      })),
+    slow: statistics.slowLog.last(slowCommandsMax, isVisible).map((entry) => {
       const { amount, ...command } = loggedCommand(entry);
       return { ...command, milliseconds: amount / 1000 };
     }),
-    large: largest(statistics, table),
+    large: largest(statistics, table, isVisible),
   };
 }
 
@@ -152,9 +162,13 @@ function loggedCommand(entry: unknown): Omit<SlowCommand, 'milliseconds'> & { re
  * Returns the largest logged requests and replies, one per key. The key is taken to be the command's first
  * argument.
  */
-function largest({ largeRequests, largeReplies }: Statistics, table: CommandLookup): readonly LargeCommand[] {
+function largest(
+  { largeRequests, largeReplies }: Statistics,
+  table: CommandLookup,
+  isVisible: (reported: Reported) => boolean,
+): readonly LargeCommand[] {
   const all = [largeRequests, largeReplies]
-    .flatMap((log) => log.last(log.length).map(loggedCommand))
+    .flatMap((log) => log.last(log.length, isVisible).map(loggedCommand))
     .filter(({ command }) => table.find(bytesOf(command.split(' ')[0]!))?.spec.keys !== undefined)
     .sort((a, b) => b.amount - a.amount);
   const byKey = new Map(all.toReversed().map((each) => [each.command.split(' ')[1], each]));

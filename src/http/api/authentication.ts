@@ -3,7 +3,8 @@
  *
  * `Bearer` carries the default user's password, and `Basic` a user name and password. An empty name or a
  * missing header means the default user. If the default user needs no password, an unknown user name is
- * ignored, because proxies forward the credentials that they received themselves.
+ * ignored, because proxies forward the credentials that they received themselves. Names and passwords are compared as
+ * bytes, which are UTF-8 for those of the configuration and of Redis clients.
  *
  * Passwords are checked through the login throttle. A connection that repeats the credentials it has logged
  * in with bypasses it.
@@ -20,6 +21,7 @@ import type { NodeApi } from '../../node/api/api.ts';
 import { Account, DEFAULT_USER, OWNER } from '../../users/account.ts';
 import { isDeniedByProtectedMode, PROTECTED_MODE_ADVICE } from '../../users/protected-mode.ts';
 import { Problem } from './problem.ts';
+import { accessOf } from './route-access.ts';
 import { type AccessContext, UserNode } from './user-node.ts';
 
 interface Credentials {
@@ -86,7 +88,7 @@ export class Authenticator {
   }
 
   /** Checks that the node serves the caller at all, before its credentials matter. @throws Problem `unavailable`, `protected-mode` */
-  admit(request: FastifyRequest): void {
+  #admit(request: FastifyRequest): void {
     const refusal = this.#refusalOf(request);
     if (refusal !== undefined) throw refusal;
   }
@@ -108,28 +110,32 @@ export class Authenticator {
 
   /**
    * Authenticates a request. This may take seconds after failed logins from the same address.
-   * @throws Problem `unauthorized`, `overloaded`, or that of `admit`
+   * @throws Problem `unauthorized`, `overloaded`, or that of `#admit`
    */
-  authenticate(request: FastifyRequest): UserNode | Promise<UserNode> {
-    this.admit(request);
+  #authenticate(request: FastifyRequest): UserNode | Promise<UserNode> {
+    this.#admit(request);
     const login = this.#accountOf(request, 'submit');
     if (!(login instanceof Promise)) return this.#logIn(request, login);
     return login.then((account) => {
       // The default user may have lost its password while the login waited.
-      this.admit(request);
+      this.#admit(request);
       return this.#logIn(request, account);
     });
   }
 
   /**
-   * Authenticates a request in a hook, runs `check`, and ends the hook. All this is synchronous, unless the login waits for the
-   * throttle. The hook fails with the error of either step.
+   * The `onRequest` hook that enforces the declaration of every route. It is synchronous, unless the login waits for the throttle.
+   * @throws Problem
    */
-  afterLogin(request: FastifyRequest, done: HookHandlerDoneFunction, check: (user: UserNode) => void): void {
-    const user = this.authenticate(request);
-    if (user instanceof Promise) user.then(check).then(() => done(), done);
+  enforce(request: FastifyRequest, done: HookHandlerDoneFunction): void {
+    const { login, commands, isServed } = accessOf(request);
+    if (isServed?.() === false)
+      throw new Problem('no-such-page', 'there is no such page; see /openapi.json; nothing was done');
+    if (login === 'admission') this.#admit(request);
+    const user = login === 'required' ? this.#authenticate(request) : undefined;
+    if (user instanceof Promise) user.then((node) => node.admit(commands)).then(() => done(), done);
     else {
-      check(user);
+      user?.admit(commands);
       done();
     }
   }
@@ -150,13 +156,13 @@ export class Authenticator {
   }
 
   /**
-   * Returns true if the caller is an administrator, for routes that need no login. Never waits for the
-   * throttle, because callers treat a delay as a node failure.
+   * Returns the caller's view of the node, for a route that needs no login. Without a valid login, the caller has no permissions.
+   * Never waits for the throttle, because callers treat a delay as a node failure.
    */
-  async isAdministrator(request: FastifyRequest): Promise<boolean> {
-    if (this.#refusalOf(request) !== undefined) return false;
-    const account = await this.#accountOf(request, 'tryNow');
-    return account instanceof Account && this.#nodeOf(request, account).isAdministrator;
+  async identify(request: FastifyRequest): Promise<UserNode> {
+    const login =
+      this.#refusalOf(request) === undefined ? await this.#accountOf(request, 'tryNow') : undefined;
+    return this.#nodeOf(request, login instanceof Account ? login : anonymous);
   }
 
   /** Returns true if the request has credentials that are wrong or could not be checked. */
@@ -215,7 +221,7 @@ export class Authenticator {
     }
     if (this.#accepted.get(socket) === authorization) this.#accepted.delete(socket);
     const client = `addr=${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
-    const denial = { reason: 'auth', object: 'AUTH', context: 'toplevel' } as const;
+    const denial = { reason: 'auth', object: 'AUTH', context: 'toplevel', database: 0 } as const;
     scripts.denials.record({ ...denial, user: name, client }, this.#node.wall());
     return undefined;
   }

@@ -13,13 +13,7 @@ import type { Authenticator } from './authentication.ts';
 import { etagOf, type Precondition, preconditionOf, UNCONDITIONAL } from './etag.ts';
 import { keyOfJson, storedKey } from './key.ts';
 import { JSON_TEXT_TYPE } from './media.ts';
-import {
-  deleteKey,
-  isIdempotent,
-  putValue,
-  type ResolvedRequestOptions,
-  readVersions,
-} from './operations.ts';
+import { deleteKey, isIdempotent, type ResolvedRequestOptions, readVersions } from './operations.ts';
 import {
   bytesOfOperation,
   operationsBytesMax,
@@ -27,12 +21,14 @@ import {
   parseOperations,
 } from './operations-body.ts';
 import { PROBLEM_KINDS, Problem, problemBody, problemOf, withRequestOutcome } from './problem.ts';
+import { put, putStepOf } from './put.ts';
 import { type RequestBudget, responsesFullProblem } from './request-budget.ts';
-import { expireAtOf, optionsOf } from './request-options.ts';
+import { optionsOf } from './request-options.ts';
+import { PER_OPERATION } from './route-access.ts';
 import { type BatchOperation, BODIES, type ConsistencyQuery, QUERIES, validateQuery } from './schemas.ts';
-import type { UserNode } from './user-node.ts';
+import type { TransactSteps, UserNode } from './user-node.ts';
 import { keyField, siblingsText, valueFields } from './value-json.ts';
-import { type KeyWrite, writeOnce } from './write-once.ts';
+import { writeBySteps } from './write-steps.ts';
 
 /** Limit on the concurrent operations of one batch. */
 const concurrencyMax = 16;
@@ -47,8 +43,10 @@ export function addBatchRoute(
   log: Log,
   budget: RequestBudget,
 ): void {
-  app.post('/batch', { bodyLimit: operationsBytesMax(authenticator.pairBytesMax) }, (request, reply) =>
-    run(authenticator.nodeFor(request), log, budget, request, reply),
+  app.post(
+    '/batch',
+    { ...PER_OPERATION, bodyLimit: operationsBytesMax(authenticator.pairBytesMax) },
+    (request, reply) => run(authenticator.nodeFor(request), log, budget, request, reply),
   );
 }
 
@@ -93,9 +91,7 @@ async function run(
     while (next < operations.length && !reply.raw.destroyed) {
       const index = next++;
       const operation = operations[index]!;
-      const write: WriteOnce | undefined =
-        once && ((keyWrite, options) => writeOnce(once, index, keyWrite, options));
-      const result = await resultOf(node, log, operation, values, query, write, room);
+      const result = await resultOf(node, log, operation, values, query, once?.(index), room);
       const text = index === 0 ? result : `,${result}`;
       results[index] = text.length > resultCharsMax ? Buffer.from(text) : text;
     }
@@ -113,16 +109,13 @@ function joined(parts: readonly (string | Buffer)[]): string | Buffer {
 
 type OperationValues = ParsedOperations<BatchOperation>['values'];
 
-/** Performs one operation of a batch that has an `Idempotency-Key`. */
-type WriteOnce = (write: KeyWrite, options: ResolvedRequestOptions) => Promise<void>;
-
 async function resultOf(
   node: UserNode,
   log: Log,
   operation: BatchOperation,
   values: OperationValues,
   query: ConsistencyQuery,
-  once: WriteOnce | undefined,
+  once: TransactSteps | undefined,
   room: ResponseRoom,
 ): Promise<string> {
   let idempotent = false;
@@ -161,18 +154,16 @@ async function execute(
   values: OperationValues,
   condition: Precondition,
   options: ResolvedRequestOptions,
-  once: WriteOnce | undefined,
+  once: TransactSteps | undefined,
 ): Promise<string> {
   if (operation.op === 'delete') {
-    if (once !== undefined) await once({ key, value: undefined, condition }, options);
+    if (once !== undefined) await writeBySteps(once, { key, value: undefined, condition }, options);
     else await deleteKey(node, key, condition, options);
     return '{"status":204}';
   }
-  const { ttl } = operation;
-  const expireAt = expireAtOf(node, ttl);
   const value = bytesOfOperation(node, operation, values);
-  if (once !== undefined) await once({ key, value, ttl, condition }, options);
-  else await putValue(node, key, value, expireAt, condition, options);
+  const step = putStepOf(operation.type, operation.value !== undefined);
+  await put(node, { key, value, step, ttl: operation.ttl, condition }, options, once);
   return condition.kind === 'absent' ? '{"status":201}' : '{"status":204}';
 }
 

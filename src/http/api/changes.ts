@@ -22,6 +22,7 @@ import { type FeedJson, feedJson, recordJson } from './changes-json.ts';
 import { CHANGES_QUERY, FEED_SETTINGS, type FeedSettings } from './changes-schemas.ts';
 import { bytesOfBase64, bytesOfText } from './key.ts';
 import { Problem, problemBody, problemOf } from './problem.ts';
+import { needing, PER_OPERATION } from './route-access.ts';
 import { validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
@@ -43,22 +44,22 @@ const noQuery = z.strictObject({});
 
 export function addChangesRoutes(app: FastifyInstance, authenticator: Authenticator): void {
   const streams = { count: 0 };
-  app.get(CHANGES_ROUTE, { exposeHeadRoute: false }, (request, reply) =>
+  app.get(CHANGES_ROUTE, { ...PER_OPERATION, exposeHeadRoute: false }, (request, reply) =>
     follow(authenticator.nodeFor(request), request, reply, streams),
   );
-  app.get(feedRoute, (request, reply) => {
+  app.get(feedRoute, needing(['dure.changes', 'info']), (request, reply) => {
     validate(noQuery, request.query, 'query');
     const feed = feedJson(authenticator.nodeFor(request).describeFeed());
     return reply.header('cache-control', 'private, no-store').send(feed);
   });
-  app.put(feedRoute, async (request): Promise<FeedJson> => {
+  app.put(feedRoute, needing(['dure.changes', 'enable']), async (request): Promise<FeedJson> => {
     validate(noQuery, request.query, 'query');
     const { prefixes, ...limits } = parseBody(FEED_SETTINGS, request);
     const options = { ...limits, ...(prefixes && { prefixes: prefixes.map(prefixOf) }) };
     request.isIdempotent = true;
     return feedJson(await authenticator.nodeFor(request).enableFeed(options));
   });
-  app.delete(feedRoute, async (request): Promise<FeedJson> => {
+  app.delete(feedRoute, needing(['dure.changes', 'disable']), async (request): Promise<FeedJson> => {
     validate(noQuery, request.query, 'query');
     request.isIdempotent = true;
     await promised((done) => authenticator.nodeFor(request).disableFeed(done));

@@ -2,7 +2,7 @@
  * The HTTP data API: registers the routes under `/v1`, their shared hooks, and `/openapi.json`.
  *
  * ```
- * request ─► Host and Origin checks (origin-check.ts) ─► authentication (401) ─► concurrency limit (503)
+ * request ─► Host and Origin checks (origin-check.ts) ─► access (route-access.ts) ─► concurrency limit (503)
  *         ─► body, within the route's size limit ─► handler ─► response or problem (problem.ts)
  * ```
  *
@@ -37,8 +37,9 @@ import {
   withRequestOutcome,
 } from './problem.ts';
 import { type DataApiLimits, RequestBudget } from './request-budget.ts';
+import { PUBLIC } from './route-access.ts';
 import { addKeyRoutes } from './single-key.ts';
-import { addTopologyRoutes, isPublicRoute, TOPOLOGY_METHODS, topologyRoute } from './topology.ts';
+import { addTopologyRoutes, TOPOLOGY_METHODS, topologyRoute } from './topology.ts';
 import { addTransactionRoute, TRANSACTIONS_ROUTE } from './transactions.ts';
 
 export interface DataApiDependencies {
@@ -64,7 +65,7 @@ export interface DataApiDependencies {
 
 export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): void {
   if (deps.data) {
-    app.get('/openapi.json', (_request, reply) => {
+    app.get('/openapi.json', PUBLIC, (_request, reply) => {
       const secured = deps.authenticator.requiresPassword;
       return reply.type('application/json').send(JSON.stringify(openApiDocument({ ...deps, secured })));
     });
@@ -99,26 +100,14 @@ const streamRoutes: ReadonlySet<string | undefined> = new Set([
   `/v1${CHANGES_ROUTE}`,
 ]);
 
-function addHooks(
-  scope: FastifyInstance,
-  { authenticator, log }: DataApiDependencies,
-  budget: RequestBudget,
-): void {
-  const admit = (request: FastifyRequest, reply: FastifyReply): void => {
+function addHooks(scope: FastifyInstance, { log }: DataApiDependencies, budget: RequestBudget): void {
+  // The server's hooks have run, so requests that wait for the login throttle do not count against the limit.
+  scope.addHook('onRequest', (request, reply, done) => {
     const isBatch = countsAsBatch(request);
     budget.check(request, isBatch);
     if (request.method !== 'GET' || !streamRoutes.has(request.route.url)) budget.add(request, reply, isBatch);
     checkQuery(request.originalUrl);
-  };
-  scope.addHook('onRequest', (request, reply, done) => {
-    reply.header('x-content-type-options', 'nosniff');
-    if (isPublicRoute(request)) {
-      admit(request, reply);
-      done();
-    } else {
-      // Authenticate first, so that requests waiting for the login throttle do not count against the limit.
-      authenticator.afterLogin(request, done, () => admit(request, reply));
-    }
+    done();
   });
   scope.addHook('preParsing', (request, _reply, body, done) => done(null, budget.countedBody(request, body)));
   scope.addHook('onSend', (request, _reply, payload, done) =>

@@ -12,6 +12,7 @@ import type { Authenticator } from './authentication.ts';
 import { memberIdOf, parseBody } from './body.ts';
 import { jsonBody, type Problems } from './openapi-parts.ts';
 import { Problem } from './problem.ts';
+import { needing } from './route-access.ts';
 import { validate } from './schemas.ts';
 import { ID_PARAMETER } from './topology-schemas.ts';
 import type { UserNode } from './user-node.ts';
@@ -47,13 +48,13 @@ export function addDrainRoute(
   authenticator: Authenticator,
   drain: (graceMs: number) => Promise<number>,
 ): void {
-  app.post('/nodes/:id/drain', async (request): Promise<DrainResponse> => {
+  app.post('/nodes/:id/drain', needing(['shutdown']), async (request): Promise<DrainResponse> => {
     const id = memberIdOf(request);
     const node = authenticator.nodeFor(request);
-    node.authorizeDrain();
     validate(z.strictObject({}), request.query, 'query');
     const { graceMs } = parseBody(DRAIN_REQUEST, request);
     if (id !== node.id) throw new Problem('invalid', wrongNodeMessage(node, id), 'fail');
+    node.audit('drain', id);
     return { node: id, drained: true, unfinished: await drain(graceMs) };
   });
 }

@@ -11,6 +11,7 @@ import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
 import { jsonBody, type Problems } from './openapi-parts.ts';
 import { Problem } from './problem.ts';
+import { MEMBERSHIP } from './route-access.ts';
 import { validate } from './schemas.ts';
 import { JOIN, MEMBER_ID } from './topology-schemas.ts';
 
@@ -50,8 +51,8 @@ export function addJoinTokenRoute(
   authenticator: Authenticator,
   peers: PeerTlsView | undefined,
 ): void {
-  app.post('/nodes/token', (request): TokenResponse => {
-    authenticator.nodeFor(request).authorizeJoinToken();
+  app.post('/nodes/token', MEMBERSHIP, (request): TokenResponse => {
+    authenticator.nodeFor(request).audit('token', '');
     validate(z.strictObject({}), request.query, 'query');
     const { id } = parseBody(TOKEN_REQUEST, request);
     if (peers !== undefined) return peers.makeToken(id);

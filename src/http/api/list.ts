@@ -18,6 +18,7 @@ import { decodeCursor, encodeCursor } from './cursor.ts';
 import { bytesOfBase64, type KeyJson, keyJson, storedKey } from './key.ts';
 import { Problem } from './problem.ts';
 import { optionsOf } from './request-options.ts';
+import { PER_OPERATION } from './route-access.ts';
 import { LIST_LIMIT_DEFAULT, type ListQuery, QUERIES, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
@@ -34,7 +35,7 @@ interface Page {
 }
 
 export function addListRoute(app: FastifyInstance, authenticator: Authenticator): void {
-  app.get('/keys', async (request: FastifyRequest, reply) => {
+  app.get('/keys', PER_OPERATION, async (request: FastifyRequest, reply) => {
     const page = await list(authenticator.nodeFor(request), validate(QUERIES.list, request.query, 'query'));
     return reply.header('cache-control', 'private, no-store').send(page);
   });

@@ -8,6 +8,7 @@ import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
 import { jsonBody, type Problems } from './openapi-parts.ts';
 import type { ProblemCode } from './problem.ts';
+import { MEMBERSHIP } from './route-access.ts';
 import { validate } from './schemas.ts';
 
 export interface MaintenanceWindow {
@@ -25,7 +26,7 @@ export const MAINTENANCE_WINDOW: z.ZodType<MaintenanceWindow> = z.strictObject({
 export const MAINTENANCE_METHODS: readonly [path: string, methods: string] = ['/v1/maintenance', 'PUT'];
 
 export function addMaintenanceRoute(app: FastifyInstance, authenticator: Authenticator): void {
-  app.put('/maintenance', async (request): Promise<MaintenanceWindow> => {
+  app.put('/maintenance', MEMBERSHIP, async (request): Promise<MaintenanceWindow> => {
     const node = authenticator.nodeFor(request);
     validate(z.strictObject({}), request.query, 'query');
     const window = parseBody(MAINTENANCE_WINDOW, request);

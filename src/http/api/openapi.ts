@@ -239,7 +239,7 @@ function keyPath(pairBytesMax: number): Json {
     put: {
       operationId: 'putKey',
       summary: 'Write a key',
-      description: `Key and value together are at most ${pairBytesMax} bytes. JSON is stored without whitespace between tokens; other content is stored unchanged.`,
+      description: `Key and value together are at most ${pairBytesMax} bytes. JSON is stored without whitespace between tokens; other content is stored unchanged. JSON keeps a document a document, and type=document creates one. A document has its own size limit, and stores its numbers in canonical form.`,
       parameters: [
         ifMatch,
         ifNoneMatch,

@@ -9,7 +9,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { errorDocument, type WriteCondition } from '../../commands/execution/write-if.ts';
+import type { WriteCondition } from '../../commands/execution/write-if.ts';
 import type { RequestOptions, Versions } from '../../node/api/api.ts';
 import { ConnectionOrder } from '../../node/api/connection-order.ts';
 import type { Policy } from '../../policy/policy.ts';
@@ -20,6 +20,7 @@ import { promised } from '../promised.ts';
 import type { Precondition } from './etag.ts';
 import { notWritten, Problem } from './problem.ts';
 import type { UserNode } from './user-node.ts';
+import { toHttpError } from './write-errors.ts';
 
 /** Request options with the effective policy. */
 export type ResolvedRequestOptions = RequestOptions & { readonly policy: Policy };
@@ -62,21 +63,9 @@ function writeIf(
   return requested((done) => node.writeIf(key, body, condition, options, done));
 }
 
-/** Like `promised`, but gives the errors for siblings and documents the advice that suits HTTP clients. */
-export function requested<T>(start: (done: (error?: CodedError, result?: T) => void) => void): Promise<T> {
+/** Like `promised`, with the errors of `toHttpError`. */
+function requested<T>(start: (done: (error?: CodedError, result?: T) => void) => void): Promise<T> {
   return promised((done) => start((error, result) => done(error && toHttpError(error), result)));
-}
-
-export const HOLDS_DOCUMENT: string =
-  'the key holds a JSON document, which writing it back would turn into a string: change it with PATCH';
-
-function toHttpError(error: CodedError): Error {
-  if (error === errorDocument) return notWritten('wrong-type', HOLDS_DOCUMENT);
-  if (error.code !== 'siblings' || error.outcome === 'unknown') return error;
-  return notWritten(
-    'siblings',
-    'the key has several siblings; read it, and write with If-Match: and the ETag of that answer',
-  );
 }
 
 function isSiblings({ policy }: ResolvedRequestOptions): boolean {
@@ -194,7 +183,6 @@ export async function putKeepingExpiry(
   condition: Precondition,
   options: ResolvedRequestOptions,
 ): Promise<void> {
-  if (condition.kind === 'absent') throw notWritten('invalid', 'ttl=keep needs an existing key');
   if (isSiblings(options)) {
     const [newest] = (await readVersions(node, key, options)).versions;
     if (newest === undefined) throw preconditionFailed('present');

@@ -3,17 +3,17 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { byteString } from '../../base/bytes.ts';
 import { decodePatchFailure } from '../../commands/objects/patch-step.ts';
-import { type Step, type TransactResult, transact } from '../../commands/transactions/conditional.ts';
+import type { Step } from '../../commands/transactions/conditional.ts';
 import { preconditionOf } from './etag.ts';
 import { keyOfUrl, storedKey } from './key.ts';
 import { compactJson, isJson, JSON_TEXT_TYPE } from './media.ts';
-import { contextOf, preconditionFailed, requested } from './operations.ts';
+import { contextOf, preconditionFailed } from './operations.ts';
 import { notWritten, Problem } from './problem.ts';
 import { rawBodyOf } from './raw-body.ts';
 import { optionsOf } from './request-options.ts';
 import { QUERIES, validateQuery } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
-import { conditionSteps } from './write-once.ts';
+import { conditionSteps } from './write-steps.ts';
 
 export const MERGE_PATCH_TYPE = 'application/merge-patch+json';
 export const JSON_PATCH_TYPE = 'application/json-patch+json';
@@ -31,8 +31,7 @@ export async function patchKey(node: UserNode, request: FastifyRequest, reply: F
   if (condition.kind === 'seen' && once === undefined)
     condition = { ...condition, contexts: [await contextOf(node, key, condition, options)] };
   const steps = [...conditionSteps(key, condition), patch];
-  const { failed, results } = await (once?.(0, steps, options) ??
-    requested<TransactResult>((done) => transact(node, steps, options, done)));
+  const { failed, results } = await (once?.(0) ?? node.transact)(steps, options);
   if (failed.length === 0) {
     const sums = byteString(results.at(-1) as Uint8Array);
     if (sums === '[]') reply.code(204).send();

@@ -21,6 +21,7 @@ import { base64Of, POLICIES_PATH, POLICY_ROUTE, pathDecoded, splitUrl, storedKey
 import { decodeJsonBody, isJson, parseJsonBody } from './media.ts';
 import { POLICY_CHANGE_QUERY, POLICY_QUERY } from './policy-schemas.ts';
 import { Problem } from './problem.ts';
+import { LIST_POLICIES, needing } from './route-access.ts';
 import { validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 import { formatTime } from './value-json.ts';
@@ -76,23 +77,27 @@ export interface PolicyPlan extends PrefixJson {
 }
 
 export function addPolicyRoutes(app: FastifyInstance, authenticator: Authenticator): void {
-  app.get('/policies', (request, reply) => {
+  app.get('/policies', needing(LIST_POLICIES), (request, reply) => {
     const { db } = validate(POLICY_QUERY, request.query, 'query');
     return reply
       .header('cache-control', 'private, no-store')
       .send(policiesResponse(authenticator.nodeFor(request), db));
   });
-  app.put(POLICY_ROUTE, { bodyLimit: bodyBytesMax }, (request) =>
-    change(authenticator.nodeFor(request), request, policyOf),
+  app.put(
+    POLICY_ROUTE,
+    { ...needing(['dure.policy', 'set', 'prefix', 'policy']), bodyLimit: bodyBytesMax },
+    (request) => change(authenticator.nodeFor(request), request, policyOf),
   );
-  app.delete(POLICY_ROUTE, { bodyLimit: bodyBytesMax }, (request) =>
-    change(authenticator.nodeFor(request), request, () => undefined),
+  app.delete(
+    POLICY_ROUTE,
+    { ...needing(['dure.policy', 'unset', 'prefix']), bodyLimit: bodyBytesMax },
+    (request) => change(authenticator.nodeFor(request), request, () => undefined),
   );
 }
 
 /** @param db all databases if undefined */
 function policiesResponse(node: UserNode, db: number | undefined): PoliciesResponse {
-  const { policies: known } = node.status();
+  const known = node.policiesStatus;
   const entries = node.policies().filter(({ prefix }) => db === undefined || databaseOf(prefix) === db);
   return {
     node: node.id,
@@ -133,8 +138,7 @@ async function change(
   const { replicaCount } = node.topology.read;
   const policy = read(request, replicaCount);
   if (plan === 'true') {
-    node.authorizeSetPolicy(prefix, policy);
-    const now = describePolicy(node.policyOf(prefix), replicaCount);
+    const now = describePolicy(node.policyToReplace(prefix), replicaCount);
     const next = policy === undefined ? {} : { next: describePolicy(policy, replicaCount) };
     return { ...prefixJson(prefix), now, ...next };
   }

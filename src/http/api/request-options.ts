@@ -2,7 +2,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
-import { checkPolicy, type Policy } from '../../policy/policy.ts';
+import type { Policy } from '../../policy/policy.ts';
 import { POLICY_TTL_MS_MAX, requestPolicyFromText, timeMs } from '../../policy/policy-text.ts';
 import { notWritten, Problem } from './problem.ts';
 import { type ConsistencyQuery, TIMEOUT_MS_MAX } from './schemas.ts';
@@ -43,8 +43,7 @@ function overrideOf(
     ...(query.w === undefined ? {} : { w: query.w }),
     ...(quorum === undefined ? {} : { strict: quorum === 'strict' }),
   };
-  checkPolicy(policy, node.replicas);
-  return policy;
+  return node.overriding(policy);
 }
 
 /** Returns the key's policy with the query's overrides applied. @throws CodedError `invalid` */

@@ -37,7 +37,11 @@ export interface GetQuery extends ConsistencyQuery {
   readonly siblings?: 'all' | 'newest' | undefined;
 }
 
+/** See `put.ts`. */
+export type ValueType = 'document' | 'string';
+
 export interface PutQuery extends ConsistencyQuery {
+  readonly type?: ValueType | undefined;
   readonly ttl?: string | undefined;
 }
 
@@ -63,6 +67,7 @@ export interface OperationValue {
 
 interface PutOperation extends KeyJson, OperationValue {
   readonly op: 'put';
+  readonly type?: ValueType | undefined;
   readonly ttl?: string | undefined;
   readonly ifMatch?: string | undefined;
   readonly ifNoneMatch?: '*' | undefined;
@@ -157,6 +162,10 @@ const ttlOrKeep = z
       'Time to live. Without it the default of the key’s policy applies. With keep, the key must exist, and its expiry stays as it is.',
     example: '30s',
   });
+const valueType = z.enum(['document', 'string']).meta({
+  description:
+    'document: store a JSON document, unless the key holds another type. string: store a string, also in place of a document. By default, JSON keeps a document a document, and is otherwise stored as a string.',
+});
 const as = z
   .enum(['json', 'text', 'bytes'])
   .meta({ description: 'The representation of the value. Overrides Accept.' });
@@ -206,7 +215,7 @@ export const QUERIES: Queries = {
     }),
     ...consistency,
   }),
-  put: z.strictObject({ ttl: ttlOrKeep.optional(), ...consistency }),
+  put: z.strictObject({ ttl: ttlOrKeep.optional(), type: valueType.optional(), ...consistency }),
   patch: z.strictObject(consistency),
   delete: z.strictObject(consistency),
   list: z.strictObject({
@@ -263,6 +272,7 @@ const putOperation = z.strictObject({
   op: z.literal('put'),
   ...keyFields,
   ...valueFields,
+  type: valueType.optional(),
   ttl: ttl.optional(),
   ...conditionFields,
 });

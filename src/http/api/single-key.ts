@@ -29,33 +29,32 @@ import {
 } from './etag.ts';
 import { KEY_ROUTE, keyOfUrl, storedKey } from './key.ts';
 import { compactJson, isJson, MEDIA_TYPES, negotiateRepresentation, WHITESPACE_BYTES_MAX } from './media.ts';
-import {
-  deleteKey,
-  isIdempotent,
-  putKeepingExpiry,
-  putValue,
-  type ResolvedRequestOptions,
-  readVersions,
-} from './operations.ts';
+import { deleteKey, isIdempotent, type ResolvedRequestOptions, readVersions } from './operations.ts';
 import { patchKey } from './patch-key.ts';
-import { notWritten, Problem } from './problem.ts';
+import { Problem } from './problem.ts';
+import { put, putStepOf } from './put.ts';
 import { rawBodyOf } from './raw-body.ts';
-import { expireAtOf, optionsOf } from './request-options.ts';
+import { optionsOf } from './request-options.ts';
+import { PER_OPERATION } from './route-access.ts';
 import { type ConsistencyQuery, type GetQuery, QUERIES, validate, validateQuery } from './schemas.ts';
 import { type Selection, selectionOf } from './selection.ts';
 import type { UserNode } from './user-node.ts';
 import { formatTime, siblingsBody } from './value-json.ts';
-import { writeOnce } from './write-once.ts';
+import { writeBySteps } from './write-steps.ts';
 
 export function addKeyRoutes(app: FastifyInstance, authenticator: Authenticator): void {
-  app.get(KEY_ROUTE, (request, reply) => get(authenticator.nodeFor(request), request, reply));
-  app.put(KEY_ROUTE, { bodyLimit: authenticator.pairBytesMax + WHITESPACE_BYTES_MAX }, (request, reply) =>
-    put(authenticator.nodeFor(request), request, reply),
+  app.get(KEY_ROUTE, PER_OPERATION, (request, reply) => get(authenticator.nodeFor(request), request, reply));
+  app.put(
+    KEY_ROUTE,
+    { ...PER_OPERATION, bodyLimit: authenticator.pairBytesMax + WHITESPACE_BYTES_MAX },
+    (request, reply) => write(authenticator.nodeFor(request), request, reply),
   );
-  app.patch(KEY_ROUTE, { bodyLimit: authenticator.pairBytesMax + WHITESPACE_BYTES_MAX }, (request, reply) =>
-    patchKey(authenticator.nodeFor(request), request, reply),
+  app.patch(
+    KEY_ROUTE,
+    { ...PER_OPERATION, bodyLimit: authenticator.pairBytesMax + WHITESPACE_BYTES_MAX },
+    (request, reply) => patchKey(authenticator.nodeFor(request), request, reply),
   );
-  app.delete(KEY_ROUTE, { bodyLimit: WHITESPACE_BYTES_MAX }, (request, reply) =>
+  app.delete(KEY_ROUTE, { ...PER_OPERATION, bodyLimit: WHITESPACE_BYTES_MAX }, (request, reply) =>
     remove(authenticator.nodeFor(request), request, reply),
   );
 }
@@ -110,22 +109,18 @@ function sendVersion(
   return reply.type(MEDIA_TYPES[media]).send(bytes);
 }
 
-async function put(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<void> {
+async function write(node: UserNode, request: FastifyRequest, reply: FastifyReply): Promise<void> {
   const query = validateQuery(QUERIES.put, request);
   const key = storedKey(keyOfUrl(request.originalUrl), query.db);
   const condition = preconditionOfRequest(request);
   const requestedTtl = query.ttl ?? headerOf(request, 'dure-ttl');
   if (requestedTtl !== undefined) validate(QUERIES.put, { ttl: requestedTtl }, 'header Dure-TTL');
-  const value = bytesOfRequest(request);
+  const isJsonBody = isJson(request.headers['content-type']);
+  const value = isJsonBody ? compactJson(rawBodyOf(request)) : rawBodyOf(request);
+  const step = putStepOf(query.type, isJsonBody);
   const options = optionsFor(node, key, query, request);
   if (isIdempotent(condition, options)) request.isIdempotent = true;
-  const once = node.onceFor(request);
-  if (requestedTtl === 'keep') {
-    if (once !== undefined) throw notWritten('invalid', 'ttl=keep takes no Idempotency-Key: use If-Match');
-    await putKeepingExpiry(node, key, value, condition, options);
-  } else if (once !== undefined)
-    await writeOnce(once, 0, { key, value, ttl: requestedTtl, condition }, options);
-  else await putValue(node, key, value, expireAtOf(node, requestedTtl), condition, options);
+  await put(node, { key, value, step, ttl: requestedTtl, condition }, options, node.onceFor(request)?.(0));
   reply.code(condition.kind === 'absent' ? 201 : 204).send();
 }
 
@@ -136,7 +131,7 @@ async function remove(node: UserNode, request: FastifyRequest, reply: FastifyRep
   const options = optionsFor(node, key, query, request);
   if (isIdempotent(condition, options)) request.isIdempotent = true;
   const once = node.onceFor(request);
-  if (once !== undefined) await writeOnce(once, 0, { key, value: undefined, condition }, options);
+  if (once !== undefined) await writeBySteps(once(0), { key, value: undefined, condition }, options);
   else await deleteKey(node, key, condition, options);
   reply.code(204).send();
 }
@@ -163,10 +158,4 @@ function optionsFor(
   const options = optionsOf(node, key, query);
   const context = headerOf(request, 'dure-context');
   return context === undefined ? options : { ...options, context: parseContext(context) };
-}
-
-/** Returns the bytes to store. @throws Problem */
-function bytesOfRequest(request: FastifyRequest): Uint8Array {
-  const body = rawBodyOf(request);
-  return isJson(request.headers['content-type']) ? compactJson(body) : body;
 }

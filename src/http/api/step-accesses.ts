@@ -1,6 +1,6 @@
 /** Counts the keys of a conditional transaction in the node's sample of key accesses. */
 
-import { type ByteString, byteString } from '../../base/bytes.ts';
+import type { ByteString } from '../../base/bytes.ts';
 import type { Activity } from '../../commands/monitoring/activity.ts';
 
 const readingSteps: ReadonlySet<string> = new Set(['EXISTS', 'ABSENT', 'VERSION', 'VALUE', 'GET']);
@@ -15,13 +15,4 @@ export function recordSteps(
       key,
       ofKey.some(({ name }) => !readingSteps.has(name)),
     );
-}
-
-/** @param args the stored key, the name and the argument of each step */
-export function recordEncodedSteps(activity: Activity, args: readonly Uint8Array[]): void {
-  const stepAt = (_: unknown, at: number) => ({
-    key: byteString(args[3 * at]!),
-    name: byteString(args[3 * at + 1]!),
-  });
-  recordSteps(activity, Array.from({ length: args.length / 3 }, stepAt));
 }

@@ -4,7 +4,6 @@
  */
 
 import type { TopologyRequest } from '../../node/api/api.ts';
-import { isLinearizablePolicy } from '../../policy/policy.ts';
 import { setCountOf } from '../../ring/placement.ts';
 import type { Shares, Table } from '../../ring/table.ts';
 import { advanceEpoch, applyRequest, baseOf } from '../../topology/changes.ts';
@@ -42,12 +41,9 @@ export interface TopologyPlan {
 const changeId = 1;
 
 function removalContextOf(node: UserNode): RemovalContext {
-  const policies = node.isAdministrator ? node.policies() : [];
   return {
     rebuilding: node.members().flatMap(({ id, rebuildingSince }) => (rebuildingSince > 0 ? id : [])),
-    hasSiteQuorums: policies.some(
-      ({ policy }) => !isLinearizablePolicy(policy, node.topology.read.siteListLength),
-    ),
+    hasSiteQuorums: node.hasSiteQuorums,
   };
 }
 

@@ -15,6 +15,7 @@ import type { Authenticator } from './authentication.ts';
 import { memberIdOf, parseBody } from './body.ts';
 import { base64Of } from './key.ts';
 import { Problem } from './problem.ts';
+import { MEMBERSHIP, PUBLIC } from './route-access.ts';
 import { validate } from './schemas.ts';
 import { listsJson, type TopologyResponse, topologyResponse } from './topology-json.ts';
 import { planOf, type TopologyPlan } from './topology-plan.ts';
@@ -33,14 +34,6 @@ import type { UserNode } from './user-node.ts';
 
 /** Large enough for the ids of the maximum number of members. */
 const bodyBytesMax = 96 * 1024;
-
-/** Options of a route that needs no authentication. */
-const PUBLIC_ROUTE: { readonly config: { readonly open: true } } = { config: { open: true } };
-
-/** Returns true if the request's route needs no authentication. */
-export function isPublicRoute({ route }: FastifyRequest): boolean {
-  return (route.config as { readonly open?: boolean }).open === true;
-}
 
 /** The routes under `/v1` that change the topology, each with its request parser. */
 const changes: readonly (readonly [
@@ -83,7 +76,7 @@ export function addTopologyRoutes(
   leaders: Pick<NodeApi, 'topology' | 'leaderOf'>,
   presentAddresses: () => readonly MemberAddress[] = () => [],
 ): void {
-  app.get('/topology', PUBLIC_ROUTE, (request, reply) => {
+  app.get('/topology', PUBLIC, (request, reply) => {
     const { lists, encoded } = validate(TOPOLOGY_QUERY, request.query, 'query');
     const node = authenticator.nodeFor(request);
     return reply.header('cache-control', 'no-store').send({
@@ -95,7 +88,7 @@ export function addTopologyRoutes(
     });
   });
   for (const [method, path, read] of changes) {
-    app[method](path, { bodyLimit: bodyBytesMax }, (request) => {
+    app[method](path, { ...MEMBERSHIP, bodyLimit: bodyBytesMax }, (request) => {
       const node = authenticator.nodeFor(request);
       return change(authenticator, request, read(request, node));
     });
@@ -120,10 +113,7 @@ async function change(
 ): Promise<TopologyResponse | TopologyPlan> {
   const node = authenticator.nodeFor(request);
   const { plan } = validate(CHANGE_QUERY, request.query, 'query');
-  if (plan) {
-    node.authorizePlan();
-    return planOf(node, topologyRequest);
-  }
+  if (plan) return planOf(node, topologyRequest);
   // Changes are idempotent, except `force`, which must be sent once and to one node only.
   if (topologyRequest.kind !== 'force') request.isIdempotent = true;
   const before = node.topology.change?.id;

@@ -10,18 +10,13 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { BYTES_EMPTY, type ByteString, bytesOf } from '../../base/bytes.ts';
 import { packArguments } from '../../base/packed-arguments.ts';
-import {
-  type Step,
-  type StepName,
-  type StepResult,
-  type TransactResult,
-  transact,
-} from '../../commands/transactions/conditional.ts';
+import { decodePatchFailure } from '../../commands/objects/patch-step.ts';
+import type { Step, StepName, StepResult } from '../../commands/transactions/conditional.ts';
 import type { Authenticator } from './authentication.ts';
 import { type Precondition, preconditionOf } from './etag.ts';
 import { bytesOfText, keyOfJson, storedKey } from './key.ts';
 import { JSON_TEXT_TYPE, type Representation } from './media.ts';
-import { HOLDS_DOCUMENT, NO_USABLE_ETAG, requested } from './operations.ts';
+import { NO_USABLE_ETAG } from './operations.ts';
 import {
   bytesOfOperation,
   operationsBytesMax,
@@ -29,10 +24,13 @@ import {
   parseOperations,
 } from './operations-body.ts';
 import { type FailedOperation, notWritten, Problem } from './problem.ts';
+import { putStepOf } from './put.ts';
 import { sharedOptionsOf, ttlMsOf } from './request-options.ts';
+import { PER_OPERATION } from './route-access.ts';
 import { BODIES, QUERIES, type TransactionOperation, validateQuery } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 import { keyField, valueField } from './value-json.ts';
+import { HOLDS_DOCUMENT } from './write-errors.ts';
 
 /** Relative to `/v1`. */
 export const TRANSACTIONS_ROUTE = '/transactions';
@@ -40,7 +38,7 @@ export const TRANSACTIONS_ROUTE = '/transactions';
 export function addTransactionRoute(app: FastifyInstance, authenticator: Authenticator): void {
   app.post(
     TRANSACTIONS_ROUTE,
-    { bodyLimit: operationsBytesMax(authenticator.pairBytesMax) },
+    { ...PER_OPERATION, bodyLimit: operationsBytesMax(authenticator.pairBytesMax) },
     (request, reply) => run(authenticator.nodeFor(request), request, reply),
   );
 }
@@ -70,8 +68,8 @@ async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply)
     steps.map(({ key }) => key),
     query,
   );
-  const { failed, results } = await (once?.(0, steps, options) ??
-    requested<TransactResult>((done) => transact(node, steps, options, done)));
+  const { failed, results } = await (once?.(0) ?? node.transact)(steps, options);
+  if (failed.length > 0 && results.length > 0) throw problemOfDocument(steps[failed[0]!]!, results);
   if (failed.length > 0) throw problemOfSteps(failed.map((stepIndex) => steps[stepIndex]!));
   const resultTexts = operations.map((operation, at) => formatResult(operation, results[resultSteps[at]!]!));
   reply.type(JSON_TEXT_TYPE).send(`{"results":[${resultTexts.join(',')}]}`);
@@ -130,7 +128,8 @@ function plainSteps(
     case 'put': {
       const { ttl } = operation;
       const expiry = ttl === undefined ? [] : [step('PEXPIRE', bytesOf(String(ttlMsOf(ttl))))];
-      return [...preconditions, step('SET', bytesOfOperation(node, operation, values)), ...expiry];
+      const name = putStepOf(operation.type, operation.value !== undefined);
+      return [...preconditions, step(name, bytesOfOperation(node, operation, values)), ...expiry];
     }
     case 'delete':
       return [...preconditions, step('DEL')];
@@ -187,6 +186,13 @@ function transactionFailed(
 ): Problem {
   const words = failed.map(({ operation, detail }) => `operation ${operation}: ${detail}`).join('; ');
   return new Problem(code, `${words}; nothing was written`, 'fail', {}, failed);
+}
+
+function problemOfDocument({ operation }: OperationStep, results: readonly StepResult[]): Problem {
+  const { code, message } = decodePatchFailure(results);
+  return new Problem(code, `operation ${operation}: ${message}`, 'fail', {}, [
+    { operation, detail: message },
+  ]);
 }
 
 function problemOfSteps(failed: readonly OperationStep[]): Problem {

@@ -1,26 +1,25 @@
 /**
- * A wrapper around the node that enforces one user's permissions. The `/v1` routes access data only through
- * it, so they cannot bypass access control. Each operation is authorized as its equivalent Redis command, so
- * both ports enforce the same ACLs.
+ * The node as one user sees it. The routes access data only through it. Each operation states the needs of its equivalent Redis
+ * command (`src/commands/acl/command-needs.ts`), so both ports enforce the same ACLs.
+ *
+ * Operations that name no key, channel or database check nothing: their routes declare the command (`route-access.ts`).
  */
 
 import type { FastifyRequest } from 'fastify';
-import { assert } from '../../base/assert.ts';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
-import type { CodedError } from '../../base/errors.ts';
-import { accessRequestsOf, firstDenial } from '../../commands/acl/authorization.ts';
-import { feedAccessOf, readVisible, visibleStatus } from '../../commands/changes/visible-feed.ts';
+import { CodedError } from '../../base/errors.ts';
+import { needsOfCommand } from '../../commands/acl/command-needs.ts';
+import { withoutKeyNames } from '../../commands/acl/hidden-prefixes.ts';
+import { readVisible, visibleStatus } from '../../commands/changes/visible-feed.ts';
 import { readVersionsAsJson } from '../../commands/collection-json.ts';
+import { canSeePolicy } from '../../commands/dure/policy.ts';
 import type { WriteCondition, WriteIfDone } from '../../commands/execution/write-if.ts';
 import { replaceValue, writeIf } from '../../commands/execution/write-if.ts';
 import type { Activity } from '../../commands/monitoring/activity.ts';
+import { withoutValue } from '../../commands/session/option-variants.ts';
 import { mayReceive } from '../../commands/session/subscriptions.ts';
 import type { CommandContext, Requester } from '../../commands/table/command.ts';
-import {
-  CONDITIONAL_TRANSACTION,
-  type Step,
-  type TransactResult,
-} from '../../commands/transactions/conditional.ts';
+import { type Step, type TransactResult, transact } from '../../commands/transactions/conditional.ts';
 import type {
   NodeApi,
   PolicyChangeOptions,
@@ -30,7 +29,6 @@ import type {
   ScanDone,
   TopologyDone,
   TopologyRequest,
-  UpdateDone,
   VersionsDone,
   WriteDone,
 } from '../../node/api/api.ts';
@@ -47,17 +45,22 @@ import { setMaintenance } from '../../node/api/maintenance.ts';
 import { type Message, type PubSubApi, type Subscriber, TOPIC_PATTERN } from '../../node/api/pubsub.ts';
 import type { ReplacementStatus } from '../../node/api/replacement.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
-import type { Policy } from '../../policy/policy.ts';
+import { checkPolicy, isLinearizablePolicy, type Policy } from '../../policy/policy.ts';
 import { policyText } from '../../policy/policy-text.ts';
 import { ErrorReply } from '../../resp/value.ts';
-import { keyInDatabase } from '../../ring/databases.ts';
-import { KIND_TOMBSTONE, type RowBody } from '../../rows/row.ts';
+import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
+import { type RowKey, rowKeyOf } from '../../rows/key.ts';
+import { KIND_JSON } from '../../rows/names.ts';
+import { KIND_TOMBSTONE, type RowBody, rowKind } from '../../rows/row.ts';
 import type { Account } from '../../users/account.ts';
+import { ALL_DATA_NEEDS, commandNeed, databaseNeed, type Need, type Reported } from '../../users/needs.ts';
 import { formatDenial } from '../../users/permissions.ts';
 import { promised } from '../promised.ts';
 import { IdempotentRequest, idempotencyKeyOf } from './idempotency.ts';
 import { Problem, problemOf } from './problem.ts';
-import { recordEncodedSteps, recordSteps } from './step-accesses.ts';
+import { type EquivalentCommand, LIST_POLICIES } from './route-access.ts';
+import { recordSteps } from './step-accesses.ts';
+import { toHttpError } from './write-errors.ts';
 
 /** The users, command table, ACL log, audit log and statistics, shared with the Redis listener. */
 export type AccessContext = Pick<CommandContext, 'users' | 'table' | 'scripts' | 'audit' | 'statistics'>;
@@ -68,26 +71,21 @@ export interface Caller {
   readonly address: string;
 }
 
-/**
- * Redis has no exact equivalent for cluster management, so it is authorized as these administrator commands.
- */
-const commandOfMembers = ['cluster', 'meet', 'address', 'port'];
-const commandOfPolicies = ['dure.policy', 'list'];
-const commandOfDrain = ['shutdown'];
-
 /** Records an operation's outcome in the audit log: an error code, or undefined for success. */
 type AuditOutcome = (code: string | undefined) => void;
 
 /**
- * Executes a conditional transaction of a request at most once; see `IdempotentRequest.transact`.
+ * Executes a conditional transaction.
  * @param command the command as which the transaction is authorized, if it only writes or deletes one key
  */
-export type TransactOnce = (
-  index: number,
+export type TransactSteps = (
   steps: readonly Step[],
   options: RequestOptions,
-  command?: 'set' | 'del',
+  command?: 'set' | 'json.set' | 'del',
 ) => Promise<TransactResult>;
+
+/** The arguments of those commands after the key. No permission depends on their text. */
+const argumentsAfterKey = { set: [''], 'json.set': ['$', ''], del: [] } as const;
 
 export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsubscribe'> {
   readonly #node: NodeApi;
@@ -103,32 +101,62 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     this.#access = access;
   }
 
+  /** True if nothing is denied to the user, and its key commands are not audited. */
+  get #isUnchecked(): boolean {
+    return (
+      this.#caller.account.permissions === undefined && this.#access?.audit?.includesKeyCommands !== true
+    );
+  }
+
+  #needsOf(command: EquivalentCommand): readonly Need[] {
+    return needsOfCommand(this.#access!.table, command.map(bytesOf));
+  }
+
   /**
-   * Authorizes a command.
-   * @param tokens the command's name and arguments
-   * @returns a callback that audits the outcome, or undefined if the user is unrestricted and key commands
-   *   are not audited
+   * Authorizes an operation as its equivalent command.
+   * @returns a callback that audits the outcome, or undefined if there is nothing to audit
    * @throws Problem `forbidden`
    */
-  #authorize(...tokens: readonly ByteString[]): AuditOutcome | undefined {
-    const { account, address } = this.#caller;
-    const { permissions } = account;
-    const audit = this.#access?.audit;
-    if (permissions === undefined && audit?.includesKeyCommands !== true) return undefined;
-    const { table, scripts } = this.#access!;
-    const requested = accessRequestsOf(table, tokens.map(bytesOf));
+  #authorize(command: EquivalentCommand, database = 0): AuditOutcome | undefined {
+    if (this.#isUnchecked) return undefined;
+    const { table, audit } = this.#access!;
+    const needs = [...this.#needsOf(command), databaseNeed(database)];
     const auditOutcome: AuditOutcome = (code) => {
       const reply = code === undefined ? undefined : new ErrorReply(code, '');
-      for (const { command, args } of requested) {
-        audit?.logCommand(this.requester, table.findFull(command.fullName)!, args, reply);
+      for (const need of needs) {
+        if (need.kind === 'command' && need.isImplied !== true)
+          audit?.logCommand(this.requester, table.findFull(need.command.fullName)!, need.args, reply);
       }
     };
-    const denial = permissions === undefined ? undefined : firstDenial(permissions, requested);
-    if (denial === undefined) return auditOutcome;
-    auditOutcome('NOPERM');
-    const client = `addr=${address} user=${account.name}`;
-    scripts.denials.record({ ...denial, context: 'toplevel', user: account.name, client }, this.#node.wall());
-    throw new Problem('forbidden', `${formatDenial(denial, account.name)}; nothing was done`, 'fail');
+    this.#require(needs, database, auditOutcome);
+    return auditOutcome;
+  }
+
+  /** Like `#authorize`, for a command on one stored key. */
+  #authorizeKey(name: string, key: ByteString, ...rest: readonly string[]): AuditOutcome | undefined {
+    return this.#isUnchecked
+      ? undefined
+      : this.#authorize([name, keyInDatabase(key), ...rest], databaseOf(key));
+  }
+
+  /** Records a denial for ACL LOG. @throws Problem `forbidden` */
+  #require(needs: readonly Need[], database: number, auditOutcome?: AuditOutcome): void {
+    const { account, address } = this.#caller;
+    const denial = account.denialOf(needs);
+    if (denial === undefined) return;
+    auditOutcome?.('NOPERM');
+    const user = account.name;
+    const client = `addr=${address} user=${user}`;
+    this.#access!.scripts.denials.record(
+      { ...denial, context: 'toplevel', user, database, client },
+      this.#node.wall(),
+    );
+    throw new Problem('forbidden', `${formatDenial(denial, user)}; nothing was done`, 'fail');
+  }
+
+  /** Enforces the declaration of a route. @throws Problem `forbidden` */
+  admit(commands: readonly EquivalentCommand[]): void {
+    for (const command of commands) this.#authorize(command);
   }
 
   get requester(): Requester {
@@ -136,7 +164,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   }
 
   /** Writes a cluster management action, which has no equivalent command, to the audit log. */
-  #audit(action: string, detail: string, code?: string): void {
+  audit(action: string, detail: string, code?: string): void {
     this.#access?.audit?.logAction(this.requester, action, detail, code ?? 'done');
   }
 
@@ -166,18 +194,6 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     return this.#node.pairBytesMax;
   }
 
-  get mayCrossSlots(): boolean {
-    return this.#node.mayCrossSlots;
-  }
-
-  get eventClasses(): number {
-    return this.#node.eventClasses;
-  }
-
-  notifyKeyspaceEvent(key: ByteString, event: string): void {
-    this.#node.notifyKeyspaceEvent(key, event);
-  }
-
   /** Bytes of keys and values stored on this node. */
   get bytesHeld(): number {
     const { files, bytesDisk, bytesMemory } = this.#node.stats().storage;
@@ -204,8 +220,21 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     return this.#node.rebalanceStats();
   }
 
-  status(): NodeStatus {
-    return this.#node.status();
+  /** A status does not say which database or keys its prefixes belong to, so they are only for an administrator of all data. */
+  visibleStatus(status: NodeStatus): NodeStatus {
+    const { account } = this.#caller;
+    const needs = this.#access === undefined ? [] : this.#needsOf(LIST_POLICIES);
+    return account.meets([...needs, ...ALL_DATA_NEEDS]) ? status : withoutKeyNames(status);
+  }
+
+  get policiesStatus(): NodeStatus['policies'] {
+    return this.#node.status().policies;
+  }
+
+  /** True if some policy counts its quorums within a site. */
+  get hasSiteQuorums(): boolean {
+    const { siteListLength } = this.#node.topology.read;
+    return this.#node.policies().some(({ policy }) => !isLinearizablePolicy(policy, siteListLength));
   }
 
   // Keys.
@@ -215,9 +244,27 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     return this.#access?.statistics.activity;
   }
 
+  /** Returns a policy that a request gives itself, as DURE.WITH does. @throws Problem `forbidden`; CodedError `invalid` */
+  overriding(policy: Policy): Policy {
+    if (!this.#isUnchecked)
+      this.#require([{ ...commandNeed(this.#access!.table.findFull('dure.with')!), isImplied: true }], 0);
+    checkPolicy(policy, this.#node.replicas);
+    return policy;
+  }
+
+  /** Prepares a write, and needs only its permission. If the read fails, the write is still tried, so the answer is then false. */
+  holdsDocument(key: ByteString, { context: _, ...options }: RequestOptions): Promise<boolean> {
+    this.#authorizeKey('set', key, '');
+    return new Promise((resolve) =>
+      this.#node.read(key, withoutValue(options), (_error, row) =>
+        resolve(row !== undefined && rowKind(row) === KIND_JSON),
+      ),
+    );
+  }
+
   /** See `readVersionsAsJson`. The read shares a barrier with the other reads of this iteration, if it can. */
   readAsJson(key: ByteString, options: RequestOptions, done: VersionsDone): void {
-    const auditOutcome = this.#authorize('dure.get', keyInDatabase(key));
+    const auditOutcome = this.#authorizeKey('dure.get', key);
     this.#activity?.recordKey(key, false);
     const node = this.#node;
     const audited: VersionsDone =
@@ -243,10 +290,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   }
 
   #authorizeWrite(key: ByteString, { kind }: RowBody): AuditOutcome | undefined {
-    const clientKey = keyInDatabase(key);
-    return kind === KIND_TOMBSTONE
-      ? this.#authorize('del', clientKey)
-      : this.#authorize('set', clientKey, '');
+    return kind === KIND_TOMBSTONE ? this.#authorizeKey('del', key) : this.#authorizeKey('set', key, '');
   }
 
   writeIf(
@@ -271,7 +315,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     options: RequestOptions,
     done: WriteIfDone,
   ): void {
-    const auditOutcome = this.#authorize('set', keyInDatabase(key), '');
+    const auditOutcome = this.#authorizeKey('set', key, '');
     this.#activity?.recordKey(key, true);
     replaceValue(this.#node, key, value, context, options, (error, isApplied, progress) => {
       auditOutcome?.(error?.code);
@@ -288,90 +332,119 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     });
   }
 
-  update(
-    key: ByteString,
-    operation: string,
-    args: readonly Uint8Array[],
-    options: RequestOptions,
-    done: UpdateDone,
-  ): void {
-    assert(operation === CONDITIONAL_TRANSACTION, 'an update without an equivalent command');
-    const tokens = args.map((arg, at) => (at % 3 === 0 ? keyInDatabase(byteString(arg)) : byteString(arg)));
-    const auditOutcome = this.#authorize('dure.transact', ...tokens);
-    if (this.#activity !== undefined) recordEncodedSteps(this.#activity, args);
-    this.#node.update(key, operation, args, options, (error, reply, progress) => {
-      auditOutcome?.(error?.code);
-      done(error, reply, progress);
-    });
-  }
+  readonly transact: TransactSteps = (steps, options, command) =>
+    this.#transactBy((sent) => promised((done) => transact(this.#node, sent, options, done)), steps, command);
 
-  /** Returns undefined if the request has no `Idempotency-Key`. @throws Problem if that is malformed */
-  onceFor(request: FastifyRequest): TransactOnce | undefined {
+  /**
+   * Returns undefined if the request has no `Idempotency-Key`. The result takes the position of a transaction in its request, and
+   * executes it at most once; see `IdempotentRequest.transact`.
+   * @throws Problem if the key is malformed
+   */
+  onceFor(request: FastifyRequest): ((index: number) => TransactSteps) | undefined {
     const idempotencyKey = idempotencyKeyOf(request);
     if (idempotencyKey === undefined) return undefined;
     request.isIdempotent = true;
     const writes = new IdempotentRequest(this.#node, this.#caller.account.name, idempotencyKey, request);
-    return async (index, steps, options, command) => {
-      const tokens =
-        command === undefined
-          ? steps.flatMap(({ key, name, argument }) => [keyInDatabase(key), name, byteString(argument)])
-          : [keyInDatabase(steps[0]!.key), ...(command === 'set' ? [''] : [])];
-      const auditOutcome = this.#authorize(command ?? 'dure.transact', ...tokens);
-      if (this.#activity !== undefined) recordSteps(this.#activity, steps);
-      try {
-        const result = await writes.transact(index, steps, options);
-        auditOutcome?.(undefined);
-        return result;
-      } catch (error) {
-        auditOutcome?.(problemOf(error)?.code ?? 'internal');
-        throw error;
-      }
-    };
+    return (index) => (steps, options, command) =>
+      this.#transactBy((sent) => writes.transact(index, sent, options), steps, command);
+  }
+
+  async #transactBy(
+    send: (steps: readonly Step[]) => Promise<TransactResult>,
+    steps: readonly Step[],
+    command: Parameters<TransactSteps>[2],
+  ): Promise<TransactResult> {
+    const auditOutcome = this.#authorizeSteps(steps, command);
+    if (this.#activity !== undefined) recordSteps(this.#activity, steps);
+    try {
+      const result = await sendCompatibly(send, steps);
+      auditOutcome?.(undefined);
+      return result;
+    } catch (error) {
+      auditOutcome?.(problemOf(error)?.code ?? 'internal');
+      throw toHttpError(error);
+    }
+  }
+
+  /** All keys of a request are in one database. */
+  #authorizeSteps(steps: readonly Step[], command: Parameters<TransactSteps>[2]): AuditOutcome | undefined {
+    if (this.#isUnchecked) return undefined;
+    const first = steps[0]!.key;
+    if (command !== undefined) return this.#authorizeKey(command, first, ...argumentsAfterKey[command]);
+    const tokens = steps.flatMap(({ key, name, argument }) => [
+      keyInDatabase(key),
+      name,
+      byteString(argument),
+    ]);
+    return this.#authorize(['dure.transact', ...tokens], databaseOf(first));
   }
 
   /** Scans keys, omitting those that the user may not access. */
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database: number): void {
-    this.#authorize('scan', '0');
-    const { account } = this.#caller;
+    this.#authorize(['scan', '0'], database);
     const filtered: ScanDone = (error, page) => {
-      const entries = page?.entries.filter(({ key }) => account.canSeeKey(keyInDatabase(key)));
+      const entries = page?.entries.filter(({ key }) => this.canSeeKey(key));
       done(error, page && { ...page, entries: entries! });
     };
     this.#node.scan(cursor, count, options, filtered, database);
   }
 
-  /** @throws Problem `forbidden` if the user may not list keys, which the reports on keys do */
-  authorizeReport(): void {
-    this.#authorize('scan', '0');
+  // Reports and logs. Their sources hold the data of all users.
+
+  /**
+   * Returns the keys that a report covers for the user.
+   * @param database undefined for all that the user may use
+   * @throws Problem `forbidden`
+   */
+  reportScope(database: number | undefined): {
+    readonly isRestricted: boolean;
+    covers(key: ByteString): boolean;
+  } {
+    const { account } = this.#caller;
+    if (database !== undefined) this.#require([databaseNeed(database)], database);
+    return {
+      isRestricted: !account.meets(database === undefined ? ALL_DATA_NEEDS : [{ kind: 'all-values' }]),
+      covers: (key) => account.permissions === undefined || account.meets([{ kind: 'value', key }]),
+    };
   }
 
-  /** @param key without its database prefix */
-  mayRead(key: ByteString): boolean {
-    return this.#caller.account.permissions?.canReadKey(key) ?? true;
+  canSeeKey(key: ByteString): boolean {
+    return this.#caller.account.canSeeKey(key);
   }
 
-  get mayReadAll(): boolean {
-    return this.#caller.account.permissions?.canReadEveryKey ?? true;
+  /** Returns true if SLOWLOG would show the command to the user. */
+  canSeeLogged(reported: Reported): boolean {
+    const slowLog = this.#access?.table.findFull('slowlog|get');
+    return slowLog === undefined || this.#caller.account.canSeeReported(reported, slowLog);
+  }
+
+  /** Returns the key under which storage holds a key that the user may read. @throws Problem `forbidden` */
+  rowKeyToRead(key: ByteString): RowKey {
+    this.#authorizeKey('dure.get', key)?.(undefined);
+    return rowKeyOf(key);
   }
 
   // Publish/subscribe.
 
   publish(...args: Parameters<PubSubApi['publish']>): void {
-    this.#authorize('publish', args[1], '');
+    this.#authorize(['publish', args[1], '']);
     this.#node.pubsub.publish(...args);
   }
 
   /** Checks permissions again for each message, so revoking them also affects existing subscriptions. */
   subscribe(...[kind, names, subscriber, done]: Parameters<PubSubApi['subscribe']>): void {
     const isPattern = kind === TOPIC_PATTERN;
-    if (names.length > 0) this.#authorize(isPattern ? 'psubscribe' : 'subscribe', ...names);
+    if (names.length > 0) this.#authorize([isPattern ? 'psubscribe' : 'subscribe', ...names]);
     const { account } = this.#caller;
     this.#filters ??= new Map();
     const filter = this.#filters.get(subscriber) ?? {
       take(message: Message): void {
-        const { permissions } = account;
-        const isAllowed = permissions?.canSeeChannel(message.name, message.kind === TOPIC_PATTERN) ?? true;
-        if (isAllowed && mayReceive(account, message)) subscriber.take(message);
+        const need: Need = {
+          kind: 'channel',
+          channel: message.name,
+          isPattern: message.kind === TOPIC_PATTERN,
+        };
+        if (account.meets([need]) && mayReceive(account, message)) subscriber.take(message);
       },
     };
     this.#filters.set(subscriber, filter);
@@ -387,38 +460,31 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   /** Undefined while the feed is off. */
   describeFeed(): FeedStatus | undefined {
-    this.#authorize('dure.changes', 'info');
-    return this.#visibleFeed();
-  }
-
-  #visibleFeed(): FeedStatus | undefined {
     const { status } = this.#node.changes;
     return status && visibleStatus(status, this.#caller.account);
   }
 
   /** Resolves to the feed as it then is. */
   async enableFeed(options: Partial<FeedOptions>): Promise<FeedStatus | undefined> {
-    this.#authorize('dure.changes', 'enable');
     await promised((done) =>
       this.#node.changes.enable(options, (error) => {
-        this.#audit('dure.changes|enable', JSON.stringify(options), error?.code);
+        this.audit('dure.changes|enable', JSON.stringify(options), error?.code);
         done(error);
       }),
     );
-    return this.#visibleFeed();
+    return this.describeFeed();
   }
 
   disableFeed(done: FeedChangeDone): void {
-    this.#authorize('dure.changes', 'disable');
     this.#node.changes.disable((error) => {
-      this.#audit('dure.changes|disable', '', error?.code);
+      this.audit('dure.changes|disable', '', error?.code);
       done(error);
     });
   }
 
   /** Reads the records that the user may see. The permission is checked again afterwards, because the read may have waited. */
   readFeed(read: FeedRead): Promise<FeedPage> {
-    const authorize = (): AuditOutcome | undefined => this.#authorize('dure.changes', 'read', '');
+    const authorize = (): AuditOutcome | undefined => this.#authorize(['dure.changes', 'read', '']);
     authorize();
     return new Promise((resolve, reject) => {
       const done: FeedPageDone = (error, page) => {
@@ -431,37 +497,26 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
         }
       };
       if (this.#access === undefined) this.#node.changes.read(read, done);
-      else {
-        const access = feedAccessOf(this.#access.table);
-        readVisible({ node: this.#node, account: this.#caller.account, access }, read, done);
-      }
+      else
+        readVisible(
+          { node: this.#node, account: this.#caller.account, table: this.#access.table },
+          read,
+          done,
+        );
     });
   }
 
   // Cluster management.
 
-  /**
-   * True if the user may list the policies, which reveal key prefixes. Unlike `policies`, this logs no
-   * denial.
-   */
-  get isAdministrator(): boolean {
-    const { permissions } = this.#caller.account;
-    if (permissions === undefined) return true;
-    return (
-      firstDenial(permissions, accessRequestsOf(this.#access!.table, commandOfPolicies.map(bytesOf))) ===
-      undefined
-    );
-  }
-
+  /** Omits the policies that apply to no key of the user. */
   policies(): readonly PolicyEntry[] {
-    this.#authorize(...commandOfPolicies);
-    return this.#node.policies();
+    return this.#node.policies().filter((entry) => canSeePolicy(this.#caller.account, entry));
   }
 
-  /** @throws Problem `forbidden` if the user may not change the policy */
-  authorizeSetPolicy(prefix: ByteString, policy: Policy | undefined): void {
-    const tokens = policy === undefined ? [] : [''];
-    this.#authorize('dure.policy', policy === undefined ? 'unset' : 'set', keyInDatabase(prefix), ...tokens);
+  /** Returns the policy that a change of the prefix would replace. @throws Problem `forbidden` */
+  policyToReplace(prefix: ByteString): Policy {
+    this.#require([databaseNeed(databaseOf(prefix))], databaseOf(prefix));
+    return this.#node.policyOf(prefix);
   }
 
   setPolicy(
@@ -470,30 +525,28 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     done: PolicyDone,
     options: PolicyChangeOptions,
   ): void {
-    this.authorizeSetPolicy(prefix, policy);
+    this.#require([databaseNeed(databaseOf(prefix))], databaseOf(prefix));
     const clientKey = keyInDatabase(prefix);
     const action = policy === undefined ? 'unset' : 'set';
     const detail =
       policy === undefined ? clientKey : `${clientKey} ${policyText(policy, this.#node.replicas)}`;
     const audited: PolicyDone = (error, change) => {
-      this.#audit(`dure.policy|${action}`, options.force === true ? `${detail} FORCE` : detail, error?.code);
+      this.audit(`dure.policy|${action}`, options.force === true ? `${detail} FORCE` : detail, error?.code);
       done(error, change);
     };
     this.#node.setPolicy(prefix, policy, audited, options);
   }
 
   changeTopology(request: TopologyRequest, done: TopologyDone): void {
-    this.#authorize(...commandOfMembers);
     this.#node.changeTopology(request, (error, topology, warnings) => {
-      this.#audit(`members|${request.kind}`, idsOf(request), error?.code);
+      this.audit(`members|${request.kind}`, idsOf(request), error?.code);
       done(error, topology, warnings);
     });
   }
 
   setMaintenance(durationMs: number, done: (error: CodedError | undefined) => void): void {
-    this.#authorize(...commandOfMembers);
     setMaintenance(this.#node, durationMs, (error) => {
-      this.#audit('members|maintenance', `${durationMs} ms`, error?.code);
+      this.audit('members|maintenance', `${durationMs} ms`, error?.code);
       done(error);
     });
   }
@@ -502,41 +555,23 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   get replacement(): ReplacementStatus | undefined {
     return this.#node.replacement;
   }
+}
 
-  /** @throws Problem `forbidden` if the user may not change membership, which a dry run also requires */
-  authorizePlan(): void {
-    this.#authorize(...commandOfMembers);
-  }
-
-  /** @throws Problem `forbidden` if the user may not inject faults */
-  authorizeFaultInjection(fault: string, id: string): void {
-    this.#authorize(...commandOfMembers);
-    this.#audit(`node|${fault}`, id);
-  }
-
-  /** @throws Problem `forbidden` if the user may not inject faults, or not read these keys */
-  authorizeInspection(action: string, keys: readonly ByteString[]): void {
-    this.#authorize(...commandOfMembers);
-    for (const key of keys) this.#authorize('dure.get', key)?.(undefined);
-    this.#audit(`storage|${action}`, '');
-  }
-
-  /** @throws Problem `forbidden` if the user may not start a repair */
-  authorizeRepair(): void {
-    this.#authorize(...commandOfMembers);
-    this.#audit('repair', '');
-  }
-
-  /** @throws Problem `forbidden` if the user may not issue join tokens */
-  authorizeJoinToken(): void {
-    this.#authorize(...commandOfMembers);
-    this.#audit('token', '');
-  }
-
-  /** @throws Problem `forbidden` if the user may not drain this node */
-  authorizeDrain(): void {
-    this.#authorize(...commandOfDrain);
-    this.#audit('drain', this.#node.id);
+/**
+ * A leader of release 0.6.0 refuses the step `SETJSON` before it runs anything. It then gets `SET`, with which that release
+ * stores the JSON of a PUT.
+ */
+async function sendCompatibly(
+  send: (steps: readonly Step[]) => Promise<TransactResult>,
+  steps: readonly Step[],
+): Promise<TransactResult> {
+  try {
+    return await send(steps);
+  } catch (error) {
+    const isUnknownStep =
+      error instanceof CodedError && error.code === 'unsupported' && error.outcome === 'fail';
+    if (!isUnknownStep || !steps.some(({ name }) => name === 'SETJSON')) throw error;
+    return send(steps.map((step) => (step.name === 'SETJSON' ? { ...step, name: 'SET' } : step)));
   }
 }
 

@@ -16,6 +16,7 @@ import type { MemberView, NodeApi } from '../../node/api/api.ts';
 import type { Authenticator } from '../api/authentication.ts';
 import { noRouteProblem } from '../api/data-api.ts';
 import { Problem } from '../api/problem.ts';
+import { MEMBERSHIP, PER_OPERATION, servedWhile } from '../api/route-access.ts';
 import { validate } from '../api/schemas.ts';
 
 /**
@@ -90,20 +91,20 @@ export function addFaultInjectionRoutes(
   authenticator: Authenticator,
   injector: FaultInjector,
 ): void {
-  app.post('/app/nodes', async (request, reply) => {
-    if (!injector.isAvailable) throw noRouteProblem(new Map(), request);
-    const user = await authenticator.authenticate(request);
+  const injecting = servedWhile(() => injector.isAvailable, MEMBERSHIP);
+  // The node that receives a proxied request authorizes it.
+  const proxying = servedWhile(() => injector.isAvailable, PER_OPERATION);
+  app.post('/app/nodes', injecting, async (request, reply) => {
     const { id, treatment: action } = validate(BODY, request.body, 'body');
-    user.authorizeFaultInjection(action, id);
+    authenticator.nodeFor(request).audit(`node|${action}`, id);
     if (action !== 'add' && !node.members().some((member) => member.id === id)) {
       throw new Problem('invalid', `there is no node ${id}; nothing was done`, 'fail');
     }
     injector.inject(id, action, tourOf(request));
     return reply.code(204).send();
   });
-  app.post('/app/tour', async (request, reply) => {
-    if (!injector.isAvailable) throw noRouteProblem(new Map(), request);
-    (await authenticator.authenticate(request)).authorizeFaultInjection('tour', '');
+  app.post('/app/tour', injecting, async (request, reply) => {
+    authenticator.nodeFor(request).audit('node|tour', '');
     const tour = await injector.beginTour(request.headers.authorization);
     if (tour === undefined)
       throw new Problem('unavailable', 'another tour is running; nothing was done', 'fail');
@@ -124,32 +125,33 @@ export function addFaultInjectionRoutes(
   });
   // The browser lets the page call only the node that served it, but the tours need both sides of a network
   // partition.
-  app.post<{ Params: { id: string; route: string } }>('/app/nodes/:id/:route', async (request, reply) => {
-    const { id, route } = request.params;
-    const member = node.members().find((each) => each.id === id);
-    if (!injector.isAvailable || member === undefined || !proxiedRoutes.has(route))
-      throw noRouteProblem(new Map(), request);
-    await authenticator.authenticate(request);
-    const { search } = new URL(request.url, 'http://node');
-    const { authorization } = request.headers;
-    const tourId = tourOf(request);
-    const operations = OPERATIONS.safeParse(request.body).data?.operations ?? [];
-    const keys = operations.filter(({ op }) => op !== 'get').map(({ key }) => key);
-    const recordKeys = (): void => {
-      if (tourId !== undefined && keys.length > 0) injector.recordKeys(tourId, keys);
-    };
-    // Before the write in case this node dies, and after it in case the tour ends meanwhile.
-    recordKeys();
-    const { status, text } = await injector
-      .proxy(member, `/v1/${route}${search}`, request.body ?? {}, authorization)
-      .finally(recordKeys);
-    return reply.code(status).type('application/json').send(text);
-  });
+  app.post<{ Params: { id: string; route: string } }>(
+    '/app/nodes/:id/:route',
+    proxying,
+    async (request, reply) => {
+      const { id, route } = request.params;
+      const member = node.members().find((each) => each.id === id);
+      if (member === undefined || !proxiedRoutes.has(route)) throw noRouteProblem(new Map(), request);
+      const { search } = new URL(request.url, 'http://node');
+      const { authorization } = request.headers;
+      const tourId = tourOf(request);
+      const operations = OPERATIONS.safeParse(request.body).data?.operations ?? [];
+      const keys = operations.filter(({ op }) => op !== 'get').map(({ key }) => key);
+      const recordKeys = (): void => {
+        if (tourId !== undefined && keys.length > 0) injector.recordKeys(tourId, keys);
+      };
+      // Before the write in case this node dies, and after it in case the tour ends meanwhile.
+      recordKeys();
+      const { status, text } = await injector
+        .proxy(member, `/v1/${route}${search}`, request.body ?? {}, authorization)
+        .finally(recordKeys);
+      return reply.code(status).type('application/json').send(text);
+    },
+  );
   // The cluster overview is cached and merged, whereas the tours follow each node's own view as it changes.
-  app.get<{ Params: { id: string } }>('/app/nodes/:id/status', async (request, reply) => {
+  app.get<{ Params: { id: string } }>('/app/nodes/:id/status', proxying, async (request, reply) => {
     const member = node.members().find((each) => each.id === request.params.id);
-    if (!injector.isAvailable || member === undefined) throw noRouteProblem(new Map(), request);
-    await authenticator.authenticate(request);
+    if (member === undefined) throw noRouteProblem(new Map(), request);
     const { status, text } = await injector.proxy(member, '/status', undefined, undefined);
     return reply.code(status).header('cache-control', 'no-store').type('application/json').send(text);
   });

@@ -7,17 +7,17 @@
 
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
-import { type ByteString, byteString, utf8Bytes } from '../../base/bytes.ts';
+import { byteString, utf8Bytes } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { versionsOf, type WriteEvent } from '../../causality/version-set.ts';
 import type { LookupStep, Storage, StorageInspector, StorageLayout } from '../../ports/storage.ts';
-import { rowKeyOf } from '../../rows/key.ts';
+import type { RowKey } from '../../rows/key.ts';
 import { isRowIntact } from '../../rows/row.ts';
 import { versionsOfRow } from '../../rows/siblings.ts';
 import type { Authenticator } from '../api/authentication.ts';
-import { noRouteProblem } from '../api/data-api.ts';
 import { storedKey } from '../api/key.ts';
 import { Problem } from '../api/problem.ts';
+import { MEMBERSHIP, servedWhile } from '../api/route-access.ts';
 import { validate } from '../api/schemas.ts';
 import { promised } from '../promised.ts';
 import type { FaultInjector } from './fault-injection.ts';
@@ -59,16 +59,16 @@ export function addInspectionRoute(
   authenticator: Authenticator,
   injector: Pick<FaultInjector, 'isAvailable'>,
 ): void {
-  app.post('/app/storage', async (request): Promise<TraceResponse | VersionsResponse | object> => {
-    if (!injector.isAvailable) throw noRouteProblem(new Map(), request);
-    const user = await authenticator.authenticate(request);
+  const access = servedWhile(() => injector.isAvailable, MEMBERSHIP);
+  app.post('/app/storage', access, async (request): Promise<TraceResponse | VersionsResponse | object> => {
+    const user = authenticator.nodeFor(request);
     const body = validate(BODY, request.body, 'body');
-    const keys = keysOf(body).map((text) => storedKey(byteString(utf8Bytes(text))));
-    user.authorizeInspection(body.action, keys);
-    if (body.action === 'versions') return storedVersions(storage, keys[0]!);
+    const rowKeys = keysOf(body).map((text) => user.rowKeyToRead(storedKey(byteString(utf8Bytes(text)))));
+    user.audit(`storage|${body.action}`, '');
+    if (body.action === 'versions') return storedVersions(storage, rowKeys[0]!);
     const inspector = inspectorOf(storage);
     if (body.action === 'trace') {
-      return { ...inspector.layout(), lookups: keys.map((key) => inspector.trace(rowKeyOf(key))) };
+      return { ...inspector.layout(), lookups: rowKeys.map((rowKey) => inspector.trace(rowKey)) };
     }
     return promised((done) => inspector.flushMemtable((error) => done(error, {})));
   });
@@ -85,8 +85,7 @@ function inspectorOf({ inspector, engine }: Storage): StorageInspector {
   throw new Problem('invalid', detail, 'fail');
 }
 
-function storedVersions(storage: Storage, key: ByteString): VersionsResponse {
-  const rowKey = rowKeyOf(key);
+function storedVersions(storage: Storage, rowKey: RowKey): VersionsResponse {
   const row = storage.get(rowKey);
   if (row !== undefined && !isRowIntact(rowKey, row)) {
     throw new CodedError(

@@ -12,6 +12,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { Authenticator } from '../api/authentication.ts';
 import { noRouteProblem } from '../api/data-api.ts';
 import { Problem } from '../api/problem.ts';
+import { PAGE, PUBLIC } from '../api/route-access.ts';
 import type { FaultInjector } from './fault-injection.ts';
 import { CODE_ENDING, LIBRARIES, pageFile } from './files.ts';
 
@@ -60,7 +61,7 @@ export function addPageRoutes(
   authenticator: Authenticator,
   faultInjector?: FaultInjector,
 ): void {
-  app.get('/', (request, reply) => {
+  app.get('/', PAGE, (request, reply) => {
     reply.header('vary', 'Accept');
     if (!acceptsHtml(request.headers)) throw noRouteProblem(new Map(), request);
     return reply
@@ -69,7 +70,7 @@ export function addPageRoutes(
       .type('text/html; charset=utf-8')
       .send(html);
   });
-  app.get('/app/look', async (request, reply) => {
+  app.get('/app/look', PAGE, async (request, reply) => {
     // Do not forward a wrong password: the other nodes would count it against this node's address, not the
     // caller's.
     const data = (await authenticator.hasBadCredentials(request))
@@ -78,7 +79,7 @@ export function addPageRoutes(
     const dev = faultInjector?.isAvailable === true ? { dev: faultInjector.state } : {};
     return reply.header('cache-control', 'no-store').send({ ...data, ...dev });
   });
-  app.get('/app/*', sendFile);
+  app.get('/app/*', PUBLIC, sendFile);
 }
 
 function sendFile(request: FastifyRequest, reply: FastifyReply): FastifyReply {

@@ -10,6 +10,7 @@ import type { NodeApi } from '../../node/api/api.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { Authenticator } from '../api/authentication.ts';
 import { Problem } from '../api/problem.ts';
+import { LIST_POLICIES, needing } from '../api/route-access.ts';
 import { validate } from '../api/schemas.ts';
 import type { CallTls } from '../client/call-tls.ts';
 import { REAL_ENVIRONMENT, type ReportEnvironment } from './environment.ts';
@@ -42,6 +43,7 @@ export function addReportRoutes(
   { statistics, storage, tls, environment = REAL_ENVIRONMENT }: ReportSources,
   hasDataApi: boolean,
 ): void {
+  const access = needing(['scan', '0'], ...(hasDataApi ? [] : [LIST_POLICIES]));
   const add = <Part>(
     path: string,
     sample: (selection: Selection, query: MemberQuery, signal: AbortSignal) => Promise<Part>,
@@ -53,17 +55,15 @@ export function addReportRoutes(
     ) => Promise<object>,
   ): void => {
     const begin = (request: FastifyRequest, reply: FastifyReply, query: ReportQuery) => {
-      const user = authenticator.nodeFor(request);
-      user.authorizeReport();
-      if (!hasDataApi) user.policies();
+      const { isRestricted, covers } = authenticator.nodeFor(request).reportScope(query.db);
       reply.header('cache-control', 'private, no-store');
       const ended = new AbortController();
       reply.raw.once('close', () => ended.abort());
-      return { user, selection: new Selection(query, (key) => user.mayRead(key)), signal: ended.signal };
+      return { isRestricted, selection: new Selection(query, covers), signal: ended.signal };
     };
-    app.get(path, async (request, reply) => {
+    app.get(path, access, async (request, reply) => {
       const query = validate(REPORT_QUERY, request.query, 'query');
-      const { user, selection, signal } = begin(request, reply, query);
+      const { isRestricted, selection, signal } = begin(request, reply, query);
       const { authorization } = request.headers;
       // A password that has arrived over TLS is not passed on in plain text.
       const needsTls =
@@ -78,9 +78,9 @@ export function addReportRoutes(
         },
         environment,
       );
-      return { isRestricted: !user.mayReadAll, ...(await collect(node, query, selection, ask)) };
+      return { isRestricted, ...(await collect(node, query, selection, ask)) };
     });
-    app.get(`${path}/member`, async (request, reply) => {
+    app.get(`${path}/member`, access, async (request, reply) => {
       const query = validate(MEMBER_QUERY, request.query, 'query');
       const { selection, signal } = begin(request, reply, query);
       if (query.node !== node.id)

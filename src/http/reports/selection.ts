@@ -19,7 +19,7 @@ export class Selection {
   readonly #mayRead: (key: ByteString) => boolean;
 
   /**
-   * @param mayRead receives a key without its database prefix
+   * @param mayRead receives a stored key
    * @throws Problem `invalid`
    */
   constructor(query: ReportQuery, mayRead: (key: ByteString) => boolean) {
@@ -37,7 +37,7 @@ export class Selection {
   groupOf(stored: ByteString): ByteString | undefined {
     const database = databaseOf(stored);
     const key = keyInDatabase(stored);
-    if ((this.database ?? database) !== database || !key.startsWith(this.#prefix) || !this.#mayRead(key))
+    if ((this.database ?? database) !== database || !key.startsWith(this.#prefix) || !this.#mayRead(stored))
       return undefined;
     let end = this.#prefix.length;
     const searchEnd = Math.min(key.length, end + searchedBytesMax);

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type ByteString, bytesOf } from '../../../../src/base/bytes.ts';
-import { accessRequestsOf } from '../../../../src/commands/acl/authorization.ts';
+import { needsOfCommand } from '../../../../src/commands/acl/command-needs.ts';
 import { UserRegistry } from '../../../../src/commands/acl/user-registry.ts';
 import { HANDLERS } from '../../../../src/commands/handlers.ts';
 import { COMMANDS } from '../../../../src/commands/metadata.ts';
@@ -38,8 +38,7 @@ function set(
 function mayRun(cluster: PumpedCluster, id: string, name: ByteString, line: string): boolean | undefined {
   const account = registryAt(cluster, id).find(name);
   if (account === undefined) return undefined;
-  const [request] = accessRequestsOf(table, line.split(' ').map(bytesOf));
-  return account.permissions?.denialOf(request!) === undefined;
+  return account.meets(needsOfCommand(table, line.split(' ').map(bytesOf)));
 }
 
 function assertOnAllNodes(

@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../../src/base/errors.ts';
-import { hasHiddenKeyNames, withoutKeyNames } from '../../../../src/http/key-names.ts';
+import { withoutKeyNames } from '../../../../src/commands/acl/hidden-prefixes.ts';
+import { hasHiddenKeyNames } from '../../../../src/http/key-names.ts';
 import { oldPlacement } from '../../../../src/migrate/old-placement.ts';
 import { ConnectionOrder } from '../../../../src/node/api/connection-order.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
