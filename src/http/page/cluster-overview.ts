@@ -6,12 +6,13 @@
  */
 
 import { CodedError } from '../../base/errors.ts';
+import { withoutKeyNames } from '../../commands/acl/hidden-prefixes.ts';
 import type { DescentStatus } from '../../node/api/status.ts';
 import type { ActivityResponse } from '../api/activity.ts';
 import type { CallTls } from '../client/call-tls.ts';
 import { type ClusterView, clusterView, type NodeView } from '../client/cluster-view.ts';
 import { httpCall, readBodyText } from '../client/http-call.ts';
-import { fetchClusterStatus } from '../client/status-fetch.ts';
+import { type ClusterReport, fetchClusterStatus } from '../client/status-fetch.ts';
 import { withKeyNames } from '../client/status-login.ts';
 import type { HIDDEN_PREFIX } from '../key-names.ts';
 import type { StatusResponse } from '../status.ts';
@@ -106,7 +107,7 @@ export function makeOverviewFetcher({ self, tls }: OverviewOptions): FetchOvervi
     const named =
       authorization === undefined
         ? cluster
-        : await withKeyNames(cluster, ({ address }) => fetchAs(authorization, address, '/status'));
+        : await withKeyNames(redacted(cluster), ({ address }) => fetchAs(authorization, address, '/status'));
     const { nodes, ...view } = clusterView(named);
     const pageNodes = await Promise.all(
       nodes.map(async ({ answer, ...node }): Promise<PageNode> => {
@@ -132,6 +133,16 @@ export function makeOverviewFetcher({ self, tls }: OverviewOptions): FetchOvervi
     }
     return last.overview;
   };
+}
+
+/** Without a login, the nodes have answered the default user, who may see more than the visitor. */
+function redacted(cluster: ClusterReport): ClusterReport {
+  const nodes = cluster.nodes.map((node) =>
+    node.answer === undefined
+      ? node
+      : { ...node, answer: { ...node.answer, ...withoutKeyNames(node.answer) } },
+  );
+  return { ...cluster, nodes };
 }
 
 const lockedBy: ReadonlyMap<number, LockedReason> = new Map([

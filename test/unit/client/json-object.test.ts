@@ -113,6 +113,34 @@ for (const via of ['client', 'node'] as const) {
           assert.equal(await administer(`TYPE client:${key}`), '+string');
       }));
 
+    test('a space with `documents` writes documents, and replaces no other type', () =>
+      withClientAndNode(async ({ client, node, administer }) => {
+        const space = { client, node }[via].space<{ n: number }>('client:', { documents: true });
+        const stored = (key: string): Promise<string> => administer(`JSON.GET client:${key} $.n`);
+        const text = (n: number): string => show(Buffer.from(`[${n}]`));
+        await space.put('a', { n: 1 }, { ttlMs: 100_000 });
+        assert.equal(await stored('a'), text(1));
+        await space.update('a', (value) => ({ n: value!.n + 1 }), { keepTtl: true });
+        assert.match(await administer('PTTL client:a'), /\d{5}/);
+        await space.update('a', (value) => ({ n: value!.n + 1 }));
+        assert.deepEqual([await stored('a'), await administer('TTL client:a')], [text(3), show(-1)]);
+        await space.batch([{ put: 'b', value: { n: 4 } }]);
+        await space.transaction([{ put: 'c', value: { n: 5 } }]);
+        assert.deepEqual(
+          [await stored('b'), await stored('c'), await space.get('c')],
+          [text(4), text(5), { n: 5 }],
+        );
+
+        await administer('SET client:s text');
+        const { code, outcome } = await failure(space.put('s', { n: 6 }));
+        assert.deepEqual(
+          [code, outcome, await administer('TYPE client:s')],
+          ['WRONGTYPE', 'fail', '+string'],
+        );
+        await space.transaction([{ delete: 's' }, { put: 's', value: { n: 7 } }]);
+        assert.equal(await stored('s'), text(7));
+      }));
+
     test('a change that fails says why, and writes nothing', () =>
       withClientAndNode(async ({ spaces, administer }) => {
         const space = spaces[via];

@@ -348,7 +348,7 @@ test('no sibling is dropped', () =>
     assert.equal(await read(api, { path: '/b', siblings: 'newest' }), '2');
   }));
 
-test('a write with the tag of a document is refused, and PATCH replaces it', () =>
+test('a write of text with the tag of a document is refused, and PATCH replaces it', () =>
   withHttpApi(async (api) => {
     await stores['ReJSON-RL']!(api, '{"a":2.0}');
     const ifMatch = await etagOf(api);
@@ -362,7 +362,7 @@ test('a write with the tag of a document is refused, and PATCH replaces it', () 
       api.ask(route, {
         method: 'POST',
         headers: { 'content-type': 'application/json' },
-        body: JSON.stringify({ operations: [{ op: 'put', key: 'k', value: 1, ifMatch }] }),
+        body: JSON.stringify({ operations: [{ op: 'put', key: 'k', text: '1', ifMatch }] }),
       });
     for (const write of [
       () => put(''),

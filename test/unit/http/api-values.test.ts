@@ -273,7 +273,10 @@ test('a misspelt parameter is refused with the list of valid ones, and nothing i
   withHttpApi(async (api) => {
     const response = await api.ask('/v1/keys/k?tlt=30s', { method: 'PUT', body: 'x' });
     const { detail } = (await response.json()) as Record<string, string>;
-    assert.match(detail!, /"tlt", expected ttl, consistency, r, w, quorum, timeout, db; nothing was done/);
+    assert.match(
+      detail!,
+      /"tlt", expected ttl, type, consistency, r, w, quorum, timeout, db; nothing was done/,
+    );
     assert.equal(await put(api, 'k?tlt=30s', 'x'), 400);
     assert.equal(await put(api, 'k?ttl=30s&ttl=1h', 'x'), 400);
     assert.equal(api.node.rows.size, 0);

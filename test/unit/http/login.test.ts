@@ -95,3 +95,20 @@ test('a node paces pipelined guesses on both ports together, then serves what fo
     await node.close();
   }
 });
+
+test('names and passwords in any script log in, if they are sent as UTF-8', () =>
+  withHttpApi(
+    async ({ ask, client }) => {
+      client.ask('auth 비밀');
+      assert.equal(client.ask('acl setuser 가게 on >암호:번호 ~* +@all'), '+OK|');
+      const statusOf = async (authorization: string): Promise<number> =>
+        (await ask('/v1/keys', { headers: { authorization } })).status;
+      const statusOfBasic = (user: string, password: string): Promise<number> =>
+        statusOf(`Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`);
+      assert.equal(await statusOfBasic('가게', '암호:번호'), 200);
+      assert.equal(await statusOfBasic('', '비밀'), 200);
+      assert.equal(await statusOf(`Bearer ${Buffer.from('비밀').toString('latin1')}`), 200);
+      assert.equal(await statusOfBasic('가게', '암호:번후'), 401);
+    },
+    { password: '비밀' },
+  ));
