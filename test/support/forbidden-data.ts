@@ -31,7 +31,7 @@ export const RESTRICTED_USERS: Readonly<Record<string, RestrictedUser>> = {
 
 /** An unrestricted user shows which replies can contain a marker at all. */
 export const UNRESTRICTED = 'root';
-export const ANY_MARKER = /(db\d|channel)(name|value)/;
+export const ANY_MARKER: RegExp = /(db\d|channel)(name|value)/;
 
 export const USER_SETUP: readonly Words[] = [
   ...Object.entries(RESTRICTED_USERS).map(([name, { rules }]) => [name, rules]),
@@ -71,5 +71,6 @@ export const TRAFFIC: readonly Words[] = inBothDatabases((name, value) => [
   `DEL ${name}-siblings:1`,
   ...Array.from({ length: name === 'db5name' ? 3 : 1 }, () => `SET ${name}-siblings:1 ${value}`),
   ...Array.from({ length: 8 }, () => `SET ${name}:1 ${value}`),
+  `COPY missing db5name:copy DB ${OTHER_DATABASE}`,
   ...Array.from({ length: 8 }, () => 'PUBLISH channelname channelvalue'),
 ]);

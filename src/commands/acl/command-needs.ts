@@ -4,6 +4,7 @@
  */
 
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
+import { databaseOf } from '../../ring/databases.ts';
 import {
   type CommandNeed,
   commandNeed,
@@ -118,11 +119,16 @@ export function snapshotNeeds(table: CommandLookup): readonly Need[] {
   return copyNeeds(table.findFull('dure.snapshot')!);
 }
 
-/** Describes a connection's command for the logs and for MONITOR. */
-export function reportedOf({ account, queued, database }: Session, { fullName, spec }: Command): Reported {
-  return {
-    user: account.name,
-    database: fullName.startsWith('dure.load') ? undefined : (queued?.database ?? database),
-    hasChannels: spec.family === 'pubsub',
-  };
+/**
+ * Describes a connection's command for the logs and for MONITOR.
+ * @param keys in stored form. They say where the command ran, even if the connection has since selected another database
+ */
+export function reportedOf(
+  { account, queued, database }: Session,
+  { fullName, spec }: Command,
+  keys: readonly ByteString[],
+): Reported {
+  const first = keys[0] === undefined ? (queued?.database ?? database) : databaseOf(keys[0]);
+  const isInOne = !fullName.startsWith('dure.load') && keys.every((key) => databaseOf(key) === first);
+  return { user: account.name, database: isInOne ? first : undefined, hasChannels: spec.family === 'pubsub' };
 }

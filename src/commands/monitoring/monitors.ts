@@ -40,9 +40,10 @@ function isShown({ flags, fullName }: Command): boolean {
 }
 
 /** The monitor's permissions may have changed since it began. */
-function maySee({ account }: Session, monitor: Command, { session, command }: Call): boolean {
+function maySee({ account }: Session, monitor: Command, { session, command, keys }: Call): boolean {
   return (
-    account.meets([commandNeed(monitor)]) && account.canSeeReported(reportedOf(session, command), monitor)
+    account.meets([commandNeed(monitor)]) &&
+    account.canSeeReported(reportedOf(session, command, keys), monitor)
   );
 }
 

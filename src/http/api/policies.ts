@@ -83,15 +83,11 @@ export function addPolicyRoutes(app: FastifyInstance, authenticator: Authenticat
       .header('cache-control', 'private, no-store')
       .send(policiesResponse(authenticator.nodeFor(request), db));
   });
-  app.put(
-    POLICY_ROUTE,
-    { ...needing(['dure.policy', 'set', 'prefix', 'policy']), bodyLimit: bodyBytesMax },
-    (request) => change(authenticator.nodeFor(request), request, policyOf),
+  app.put(POLICY_ROUTE, { ...needing(['dure.policy', 'set', '', '']), bodyLimit: bodyBytesMax }, (request) =>
+    change(authenticator.nodeFor(request), request, policyOf),
   );
-  app.delete(
-    POLICY_ROUTE,
-    { ...needing(['dure.policy', 'unset', 'prefix']), bodyLimit: bodyBytesMax },
-    (request) => change(authenticator.nodeFor(request), request, () => undefined),
+  app.delete(POLICY_ROUTE, { ...needing(['dure.policy', 'unset', '']), bodyLimit: bodyBytesMax }, (request) =>
+    change(authenticator.nodeFor(request), request, () => undefined),
   );
 }
 

@@ -19,8 +19,8 @@ const current = OPERATIONS.get(CONDITIONAL_TRANSACTION) as TransactionFunction;
 const unknown = (args: readonly Uint8Array[]): Uint8Array[] =>
   args.map((arg) => (['SETJSON', 'DOCUMENT'].includes(byteString(arg)) ? bytesOf('LATER') : arg));
 const older: TransactionFunction = {
-  keysOf: (args) => current.keysOf(unknown(args)),
-  run: (view, args) => current.run(view, unknown(args)),
+  keysOf: (args, ...rest) => current.keysOf(unknown(args), ...rest),
+  run: (view, args, ...rest) => current.run(view, unknown(args), ...rest),
 };
 
 test('the JSON is then stored as a string, and the creation of a document is refused', async () => {
