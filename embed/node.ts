@@ -105,6 +105,7 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
       consistency: options.consistency ?? this.#defaults.consistency,
       ttlMs: options.ttlMs,
       repeatWrites: options.repeatWrites ?? this.#defaults.repeatWrites,
+      documents: options.documents,
     });
   }
 

@@ -10,6 +10,8 @@ import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyInstance } from 'fastify';
 import type { NodeApi } from '../node/api/api.ts';
 import type { RepairProgress } from '../node/api/repair.ts';
+import type { Authenticator } from './api/authentication.ts';
+import { MEMBERSHIP } from './api/route-access.ts';
 
 /** A line of the stream. */
 export interface RepairLine extends Omit<RepairProgress, 'beganAt'> {
@@ -30,7 +32,7 @@ interface RepairBody {
   readonly all?: boolean;
 }
 
-export function addRepairRoute(app: FastifyInstance, node: NodeApi): void {
+export function addRepairRoute(app: FastifyInstance, node: NodeApi, authenticator: Authenticator): void {
   let runs = 0;
   const partitions = node.table.partitionCount;
   const schema = {
@@ -44,45 +46,50 @@ export function addRepairRoute(app: FastifyInstance, node: NodeApi): void {
       },
     },
   };
-  app.post<{ Body: RepairBody | null | undefined }>('/repair', { schema }, (request, reply) => {
-    if (runs >= runsMax) {
-      reply.code(429).send({ error: `${runsMax} repairs are already running on this node` });
+  app.post<{ Body: RepairBody | null | undefined }>(
+    '/repair',
+    { ...MEMBERSHIP, schema },
+    (request, reply) => {
+      authenticator.nodeFor(request).audit('repair', '');
+      if (runs >= runsMax) {
+        reply.code(429).send({ error: `${runsMax} repairs are already running on this node` });
+        return reply;
+      }
+      const { partition, all } = request.body ?? {};
+      runs++;
+      reply.hijack();
+      const out = reply.raw;
+      out.writeHead(200, {
+        ...(reply.getHeaders() as OutgoingHttpHeaders),
+        'content-type': 'application/x-ndjson',
+        'cache-control': 'no-store',
+      });
+      let last: RepairProgress | undefined;
+      const write = (progress: RepairProgress, done: boolean, error: string): void => {
+        if (out.destroyed || out.writableLength > unreadBytesMax) return;
+        const { beganAt, ...rest } = progress;
+        const elapsedMs = Math.round(node.monotonic() - beganAt);
+        const line: RepairLine = { node: node.id, ...rest, elapsedMs, done, error };
+        out.write(`${JSON.stringify(line)}\n`);
+      };
+      const timer = setInterval(() => {
+        if (last !== undefined) write(last, false, '');
+      }, progressIntervalMs);
+      timer.unref();
+      node.repair(
+        { ...(partition === undefined ? {} : { partitions: [partition] }), ...(all === true ? { all } : {}) },
+        (progress) => {
+          if (last === undefined) write(progress, false, '');
+          last = progress;
+        },
+        (error, progress) => {
+          runs--;
+          clearInterval(timer);
+          write(progress, true, error?.message ?? '');
+          out.end();
+        },
+      );
       return reply;
-    }
-    const { partition, all } = request.body ?? {};
-    runs++;
-    reply.hijack();
-    const out = reply.raw;
-    out.writeHead(200, {
-      ...(reply.getHeaders() as OutgoingHttpHeaders),
-      'content-type': 'application/x-ndjson',
-      'cache-control': 'no-store',
-    });
-    let last: RepairProgress | undefined;
-    const write = (progress: RepairProgress, done: boolean, error: string): void => {
-      if (out.destroyed || out.writableLength > unreadBytesMax) return;
-      const { beganAt, ...rest } = progress;
-      const elapsedMs = Math.round(node.monotonic() - beganAt);
-      const line: RepairLine = { node: node.id, ...rest, elapsedMs, done, error };
-      out.write(`${JSON.stringify(line)}\n`);
-    };
-    const timer = setInterval(() => {
-      if (last !== undefined) write(last, false, '');
-    }, progressIntervalMs);
-    timer.unref();
-    node.repair(
-      { ...(partition === undefined ? {} : { partitions: [partition] }), ...(all === true ? { all } : {}) },
-      (progress) => {
-        if (last === undefined) write(progress, false, '');
-        last = progress;
-      },
-      (error, progress) => {
-        runs--;
-        clearInterval(timer);
-        write(progress, true, error?.message ?? '');
-        out.end();
-      },
-    );
-    return reply;
-  });
+    },
+  );
 }
