@@ -23,7 +23,7 @@ const messageTypes: readonly string[] = ['message', 'pmessage', 'smessage'];
 export interface SubscriberSession {
   readonly protocol: 2 | 3;
   readonly account: Account;
-  readonly link: { push(message: Uint8Array): void };
+  readonly link: { push(message: Uint8Array): void; close(when: 'at-once'): void };
 }
 
 export class Subscriptions implements Subscriber {
@@ -60,6 +60,11 @@ export class Subscriptions implements Subscriber {
     }
     if (!this.order.isHolding) link.push(bytes);
     else this.order.hold(pushOf({ ...message, payload: new Uint8Array(message.payload) }), bytes);
+  }
+
+  /** As with Redis, the client learns of a gap by losing its connection. */
+  onMissed(): void {
+    this.#session.link.close('at-once');
   }
 
   /** Ends all subscriptions. */

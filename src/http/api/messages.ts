@@ -33,6 +33,7 @@ import type { Authenticator } from './authentication.ts';
 import { idempotencyKeyOf } from './idempotency.ts';
 import { type Json, jsonBody, type Problems } from './openapi-parts.ts';
 import { Problem } from './problem.ts';
+import { PER_OPERATION } from './route-access.ts';
 import { validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 import { keyField, valueField } from './value-json.ts';
@@ -65,10 +66,10 @@ export const PUBLISH_RESPONSE: z.ZodType<{ readonly receivers: number }> = z.obj
 
 export function addMessageRoutes(app: FastifyInstance, authenticator: Authenticator): void {
   const streams = { count: 0 };
-  app.get(MESSAGES_ROUTE, { exposeHeadRoute: false }, (request, reply) =>
+  app.get(MESSAGES_ROUTE, { ...PER_OPERATION, exposeHeadRoute: false }, (request, reply) =>
     listen(authenticator.nodeFor(request), request, reply, streams),
   );
-  app.post(MESSAGES_ROUTE, { bodyLimit: MESSAGE_BYTES_MAX }, async (request) => {
+  app.post(MESSAGES_ROUTE, { ...PER_OPERATION, bodyLimit: MESSAGE_BYTES_MAX }, async (request) => {
     const { channel } = validate(publishQuery, request.query, 'query');
     if (idempotencyKeyOf(request) !== undefined) {
       const detail =
@@ -118,7 +119,10 @@ async function listen(
   }
   streams.count++;
   const stream = new MessageStream();
-  const subscriber: Subscriber = { take: (message) => stream.send(message) };
+  const subscriber: Subscriber = {
+    take: (message) => stream.send(message),
+    onMissed: () => stream.destroy(),
+  };
   reply.raw.once('close', () => {
     streams.count--;
     stream.destroy();

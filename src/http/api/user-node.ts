@@ -446,6 +446,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
         };
         if (account.meets([need]) && mayReceive(account, message)) subscriber.take(message);
       },
+      onMissed: () => subscriber.onMissed?.(),
     };
     this.#filters.set(subscriber, filter);
     this.#node.pubsub.subscribe(kind, names, filter, done);

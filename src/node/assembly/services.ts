@@ -154,7 +154,8 @@ export class Services {
     this.sweep = new Sweep({
       context: tombstones,
       storage,
-      isClockConfirmed,
+      // The sweep must not remove an expired key before the change feed has found it.
+      isClockConfirmed: () => isClockConfirmed() && !this.events.needsExpiredRows,
       isUnderPressure: () => this.evictor.isUnderPressure,
       rowDamaged: damaged,
       onSwept: (entries, isScrub) => {
@@ -516,6 +517,7 @@ export class Services {
       hintsClosedUpToOf: (member) => this.reporter.hintsClosedUpToOf(member),
       isReady: (partition) => clusterLane.node.readiness.isAuthoritativeFor(partition),
       isClockConfirmed,
+      needsExpiredRows: () => this.events.needsExpiredRows,
       hasManyTombstones: () => this.hasManyTombstones,
     });
   }

@@ -51,6 +51,8 @@ export interface HorizonDependencies {
   isReady(partition: number): boolean;
   /** Returns true if most other members' clocks currently agree with ours. */
   isClockConfirmed(): boolean;
+  /** See `KeyEvents.needsExpiredRows`. */
+  needsExpiredRows?(): boolean;
   /** Returns true if tombstones and expired rows are a large share of this node's rows. */
   hasManyTombstones(): boolean;
 }
@@ -229,6 +231,8 @@ export class HorizonHandler implements FamilyHandler {
       return { heldBy: self, reason: 'it lost data and is still rebuilding' };
     if (!this.#deps.isClockConfirmed())
       return { heldBy: self, reason: 'its clock disagrees with most other nodes' };
+    if (this.#deps.needsExpiredRows?.() === true)
+      return { heldBy: self, reason: 'it is still scanning for expired keys that the change feed lacks' };
     // A member declared gone is reinstated if the change is cancelled. Its hints do not limit the horizon meanwhile, so
     // it could return with acknowledged writes that the replicas then refuse as behind the fence.
     const [lost] = topology.lost;

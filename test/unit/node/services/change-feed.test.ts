@@ -283,6 +283,18 @@ describe('a record', () => {
     }
   });
 
+  it('follows an expiry from an outage that is long enough for the sweep to remove the key', () => {
+    const feed = new Fixture({ nodes: 1 });
+    const keys = Array.from({ length: 3000 }, (_, at) => `k${at}`);
+    feed.client.askAndWait(...keys.map((key) => `SET ${key} 1 PX 5000`));
+    feed.cursor = feed.page({ after: 'latest' }).cursor;
+    feed.cluster.kill('n1');
+    feed.cluster.advance(600_000, 60_000);
+    feed.cluster.restart('n1');
+    feed.cluster.advance(10_000, 20);
+    assert.equal(feed.run().length, keys.length);
+  });
+
   it('follows an expiry whose event was published before the feed began, and that event is not repeated', () => {
     const feed = new Fixture({}, null);
     const events: string[] = [];

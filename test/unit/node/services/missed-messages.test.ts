@@ -15,6 +15,7 @@ import {
   UNCONFIRMED_MAX,
 } from '../../../../src/node/services/pubsub/missed-messages.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../../support/pumped-commands.ts';
 
 /** The subscribers are at `n1`, and the publisher at `n2`. `heal` returns the names of the subscriptions that were told. */
 function start() {
@@ -90,6 +91,22 @@ describe('a subscriber', () => {
     cluster.pump();
     subscribe('news');
     assert.deepEqual(heal(), []);
+  });
+
+  it('of the Redis protocol is told by the end of its connection', () => {
+    const { cluster, publish, cut, heal } = start();
+    const clients = ['news', 'quiet'].map((channel) => {
+      const client = new PumpedClient(cluster, 'n1');
+      client.askAndWait(`SUBSCRIBE ${channel}`);
+      return client.client;
+    });
+    cut();
+    publish('news');
+    heal();
+    assert.deepEqual(
+      clients.map(({ closes }) => closes.length > 0),
+      [true, false],
+    );
   });
 
   for (const [excess, expected] of [
