@@ -19,6 +19,13 @@ import type { Argument, EffectWriter } from './effect-writer.ts';
 const wholeBytesMax = 256;
 /** So is one with more changes than this. */
 const changesMax = 64;
+/**
+ * A change at or below such a name is recorded as a new value of its object. The implementations of JSONPath disagree about escapes, and
+ * valkey-json takes a new name for a JSON Pointer, so that adding "user/role" would overwrite `user.role`.
+ */
+const ambiguousName = /[\\/~]/;
+/** valkey-json cuts both strings of a `JSON.STRAPPEND` at this character. */
+const nul = '\\u0000';
 
 type Change = readonly [name: CommandName, path: ByteString, ...rest: readonly Argument[]];
 
@@ -66,10 +73,15 @@ function changesOf(
     const type = typeAt(after, rootOf(after));
     if (type === 'object') changes = memberChanges(path, before, after, budget);
     else if (type === 'array') changes = elementChanges(path, before, after, budget);
-    else if (type === 'string' && equalBytes(before.subarray(0, -1), after.subarray(0, before.length - 1)))
-      changes = [['JSON.STRAPPEND', path, `"${byteString(after, before.length - 1)}`]];
+    else if (type === 'string') changes = stringChanges(path, before, after);
   }
   return changes?.every(([, own]) => own.length <= PATH_BYTES_MAX) ? changes : [['JSON.SET', path, after]];
+}
+
+function stringChanges(path: ByteString, before: JsonText, after: JsonText): Change[] | undefined {
+  if (!equalBytes(before.subarray(0, -1), after.subarray(0, before.length - 1))) return undefined;
+  const text = byteString(after);
+  return text.includes(nul) ? undefined : [['JSON.STRAPPEND', path, `"${text.slice(before.length - 1)}`]];
 }
 
 /** Returns undefined beyond the budget. */
@@ -109,8 +121,7 @@ function memberChanges(
     const member = `${path}[${name}]`;
     const own =
       value === undefined ? [['JSON.DEL', member] as const] : changesOf(member, old.get(name), value, budget);
-    // The implementations of JSONPath disagree about escapes in names.
-    if ((own.length > 0 && name.includes('\\')) || changes.push(...own) > changesMax) return undefined;
+    if ((own.length > 0 && ambiguousName.test(name)) || changes.push(...own) > changesMax) return undefined;
   }
   return changes;
 }

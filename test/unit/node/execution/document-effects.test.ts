@@ -47,6 +47,26 @@ describe('the comparison of two documents', () => {
   const pathsOf = (before: string, after: string): string[] =>
     commandsOf(before, after).map(([, , path]) => path!);
 
+  it('uses no path that valkey-json would read as a JSON Pointer', () => {
+    const added = (name: string): string[] =>
+      pathsOf(`{"a":{"b":${text(300)}}}`, `{"a":{"b":${text(300)},${JSON.stringify(name)}:1}}`);
+    for (const name of ['user/role', 'notes.txt~', '~1', 'a"b', 'a\\b', '\n'])
+      assert.deepEqual(added(name), ['$["a"]'], name);
+    for (const name of ['', '0', '*', 'a.b', "it's", '[0]'])
+      assert.deepEqual(added(name), [`$["a"]["${name}"]`]);
+  });
+
+  it('appends to no string that has U+0000, at which valkey-json would cut it', () => {
+    const appended = (before: string, rest: string): string | undefined => {
+      const start = `${'x'.repeat(300)}${before}`;
+      return commandsOf(JSON.stringify(start), JSON.stringify(start + rest))[0]![0];
+    };
+    assert.deepEqual(
+      [appended('\0', 'a'), appended('', '\0a'), appended('\x01', '\x01')],
+      ['JSON.SET', 'JSON.SET', 'JSON.STRAPPEND'],
+    );
+  });
+
   it('does not list the children of a huge array or object', () => {
     const members = Array.from({ length: 100_000 }, (_, at) => `"${at}":0`).join();
     assert.deepEqual(pathsOf(`{"a":[${zeros(100_000)},0]}`, `{"a":[${zeros(100_000)},1]}`), ['$["a"]']);
