@@ -129,15 +129,17 @@ export function* writeStream(writer: RdbWriter, collection: Collection, options:
     written = 0;
     yield;
   }
-  const { lastId, maxDeletedId, entriesAdded } = stream.metadata;
+  const { lastId, maxDeletedId } = stream.metadata;
   writer.length(stream.length);
   for (const id of [lastId, stream.firstId, maxDeletedId]) writeId(writer, id);
+  // Redis 8.10 and later refuse a file in which a stream has, or a group has read, more entries than were added.
+  const entriesAdded = Math.max(stream.metadata.entriesAdded, stream.length);
   writer.length(entriesAdded);
   const groups = stream.groups();
   writer.length(groups.length);
   let records = 0;
   for (const name of groups) {
-    for (const _ of writeGroup(writer, stream, name, hasActiveTimes))
+    for (const _ of writeGroup(writer, stream, name, entriesAdded, hasActiveTimes))
       if (++records % stepEntries === 0) yield;
   }
   return version;
@@ -148,12 +150,13 @@ function* writeGroup(
   writer: RdbWriter,
   stream: Stream,
   name: ByteString,
+  entriesAdded: number,
   hasActiveTimes: boolean,
 ): Generator<void> {
   const { lastId, entriesRead } = stream.group(name)!;
   writer.text(name);
   writeId(writer, lastId);
-  writer.length(entriesRead === READ_UNKNOWN ? u64Max : entriesRead);
+  writer.length(entriesRead === READ_UNKNOWN ? u64Max : Math.min(entriesRead, entriesAdded));
   writer.length(stream.pendingCount(name));
   yield;
   // The ids of each consumer share one buffer, because there may be millions.

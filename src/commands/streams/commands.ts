@@ -316,6 +316,13 @@ function xsetid({ args }: Call, values: Collection): RespValue {
     entriesAdded: entriesAdded ?? metadata.entriesAdded,
     maxDeletedId: hasMaxDeletedId ? maxDeletedId! : metadata.maxDeletedId,
   };
+  if (entriesAdded !== undefined && entriesAdded < metadata.entriesAdded) {
+    // As in Redis 8.10, no group has read more entries than were added.
+    for (const name of stream.groups()) {
+      const group = stream.group(name)!;
+      if (group.entriesRead > entriesAdded) stream.setGroup(name, { ...group, entriesRead: entriesAdded });
+    }
+  }
   return OK;
 }
 

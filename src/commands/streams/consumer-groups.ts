@@ -222,7 +222,11 @@ function* deliver(
       names.push(name);
     }
   }
-  if (progress !== known.progress) stream.setGroup(group, { lastId, entriesRead, progress });
+  if (progress !== known.progress) {
+    // ENTRIESREAD may have been set too high. A Redis replica would limit the counter, and then differ.
+    entriesRead = Math.min(entriesRead, stream.metadata.entriesAdded);
+    stream.setGroup(group, { lastId, entriesRead, progress });
+  }
   touchConsumer(stream, group, consumer, wall, names.length > 0);
   return names;
 }

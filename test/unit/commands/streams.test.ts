@@ -135,3 +135,24 @@ it('invalid arguments get the errors of Redis', () => {
   const ask = filled();
   for (const [line, error] of cases) assert.equal(ask(line), `-ERR ${error}|`, line);
 });
+
+describe('a group has never read more entries than were added', () => {
+  const countersOf = (ask: (line: string) => string): string[] =>
+    /entries-read\|:(-?\d+)\|\$3\|lag\|:(-?\d+)/.exec(ask('xinfo groups log'))!.slice(1);
+
+  it('after XSETID has lowered that number, as in Redis 8.10', () => {
+    const ask = filled();
+    ask('xtrim log maxlen 1');
+    ask('xsetid log 30 entriesadded 2');
+    assert.equal(countersOf(ask)[0], '2');
+    ask('xsetid log 30 entriesadded 1');
+    assert.equal(countersOf(ask)[0], '1');
+  });
+
+  it('after a read from a counter that was set too high', () => {
+    const ask = filled();
+    ask('xgroup setid log crew 10 entriesread 3');
+    ask('xreadgroup group crew ann streams log >');
+    assert.deepEqual(countersOf(ask), ['3', '0']);
+  });
+});
