@@ -177,6 +177,11 @@ const rows: Readonly<Record<Code, Row>> = {
     '키가 실수로 삭제되었을 수 있습니다. 이 백업은 정상 백업으로 치지 않으며, prune은 이전 백업을 남겨 둡니다.',
     'dure backup list로 확인한 뒤 마지막 정상 백업을 복원하세요. 의도한 삭제라면 dure backup에 --accept ID를 붙여 실행하세요.',
   ],
+  'redis-replica-refused': [
+    'Redis 복제본 거부',
+    '그 복제본에는 빠진 데이터가 있으므로 클라이언트를 옮기면 안 됩니다. 클러스터의 데이터는 그대로입니다.',
+    'dure status와 복제본의 로그에서 원인과 조치를 확인하세요.',
+  ],
   'certificate-expires': [
     '인증서 만료 임박',
     '만료되면 TLS를 쓰는 연결이 실패합니다.',

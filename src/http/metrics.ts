@@ -30,6 +30,7 @@ import {
   TRACKING_METRICS,
 } from './node-metrics.ts';
 import { PROCESS_METRICS, standardMetrics } from './process-metrics.ts';
+import { withRefusedReplicas } from './redis-replicas.ts';
 import { STATUS_METRICS } from './status-metrics.ts';
 
 export const METRICS_CONTENT_TYPE: string = Registry.PROMETHEUS_CONTENT_TYPE;
@@ -159,7 +160,7 @@ export class Metrics {
   async scrape(): Promise<string> {
     const sources = this.#sources;
     const { node, respServer, activity, certificates, peers } = sources;
-    const status = withClientLimits(node.status(), respServer.statistics);
+    const status = withRefusedReplicas(withClientLimits(node.status(), respServer.statistics), node);
     const registry = Registry.merge([this.#standard]);
     add(registry, PROCESS_METRICS, this.#eventLoop.read());
     add(registry, NODE_METRICS, node);

@@ -1,5 +1,6 @@
 /** The metrics that are read from the counters of a node and of its RESP server. */
 
+import { refusalsOf } from '../commands/replication/refusals.ts';
 import type { MemberView, NodeApi, NodeStats } from '../node/api/api.ts';
 import type { PubSubStats } from '../node/api/pubsub.ts';
 import type { RebalanceStats } from '../node/api/rebalance-stats.ts';
@@ -276,6 +277,11 @@ function perPeer(read: (member: MemberView) => number | boolean): (node: NodeApi
 }
 
 export const NODE_METRICS: readonly Metric<NodeApi>[] = [
+  [
+    'dure_redis_replicas_refused',
+    'Redis or Valkey replicas that this node refuses, and that lack data; GET /status says why',
+    (node) => refusalsOf(node).current.length,
+  ],
   ['dure_peer_live', 'Whether requests are sent to the member', perPeer((m) => m.live)],
   [
     'dure_peer_silence_seconds',

@@ -13,7 +13,7 @@
  */
 
 import { canonicalJson, JsonError } from '../json/canonical.ts';
-import type { JsonText } from '../json/spans.ts';
+import { depthOf, type JsonText } from '../json/spans.ts';
 import { checkSize } from '../json/splices.ts';
 import { OPCODE, TYPE } from './codes.ts';
 import { RdbError, RdbReader, type RdbWriter } from './rdb.ts';
@@ -26,6 +26,9 @@ const versionWithIndex = 2n;
 const FIELD = { end: 0n, unsigned: 2n, string: 5n } as const;
 /** The byte that precedes a length of 64 bits. */
 const longLength = 0x81;
+
+/** Redis's module allows one level of nesting less than Dure and valkey-json. It refuses a whole file with a deeper document. */
+export const REDIS_DEPTH_MAX = 127;
 
 export const BINARY_DOCUMENT = 'a JSON document in a binary encoding (Redis 8.8 and later, or RedisJSON 1)';
 
@@ -45,6 +48,11 @@ export function isBinaryDocument(dump: Uint8Array): boolean {
   const at = dump[0] === OPCODE.noEviction ? 1 : 0;
   if (dump[at] !== TYPE.module || dump[at + 1] !== longLength || dump.length < at + 10) return false;
   return documentEncodingOf(new RdbReader(dump.subarray(at + 1), 0).u64()) === 'binary';
+}
+
+/** @param depth the number of arrays and objects around the value */
+export function isTooDeepForRedis(value: JsonText, depth: number = 0): boolean {
+  return depth + depthOf(value, { start: 0, end: value.length }) > REDIS_DEPTH_MAX;
 }
 
 /** Writes what follows the type byte. */

@@ -1,10 +1,12 @@
 /** Encodes the keys of a snapshot as one RDB file for Redis or Valkey, for `dure export` and SYNC. */
 
-import { ByteWriter } from '../base/bytes.ts';
+import { ByteWriter, byteString } from '../base/bytes.ts';
 import { quotedKey } from '../base/quoted-key.ts';
+import { documentOf } from '../rows/document.ts';
 import { KIND_JSON } from '../rows/names.ts';
 import type { SnapshotKey } from '../rows/snapshot-key.ts';
 import { Crc64 } from './crc64.ts';
+import { isTooDeepForRedis, REDIS_DEPTH_MAX } from './documents.ts';
 import {
   auxiliaryField,
   encodeRecord,
@@ -16,17 +18,24 @@ import {
 } from './file-writer.ts';
 import { VERSION_VALKEY } from './rdb.ts';
 import { type DumpTarget, dumpTargetOf, type Mismatch, STEP_BYTES, STEP_ELEMENTS } from './target.ts';
+import { valkeyNameIn } from './valkey-names.ts';
 
 export interface FileFormat {
   /** The RDB version in the header. */
   readonly version: number;
   readonly target: DumpTarget;
+  /** False if the server may be Redis. */
+  readonly isValkey: boolean;
 }
+
+/** Why a key does not suit a file. */
+export type FileMismatch = Mismatch | 'document-depth';
 
 /** Version 11, of Redis 7.2, is the last one that both Redis and Valkey load. */
 export const COMMON_FORMAT: FileFormat = {
   version: 11,
   target: { fieldExpiry: undefined, backLength: 'long', isKnown: false, hasActiveTimes: true },
+  isValkey: false,
 };
 
 /**
@@ -39,9 +48,10 @@ export function fileFormatOf(name: string): FileFormat | undefined {
   if (target === undefined) return undefined;
   const [major, minor] = release!.split('.').map(Number) as [number, number];
   if (major < 7) return undefined;
-  if (major === 7 && minor < 2) return { version: 10, target };
+  const isValkey = server === 'valkey';
+  if (major === 7 && minor < 2) return { version: 10, target, isValkey };
   const version = { none: 11, redis: 12, valkey: VERSION_VALKEY }[target.fieldExpiry ?? 'none'];
-  return { version, target: { ...target, hasActiveTimes: true } };
+  return { version, target: { ...target, hasActiveTimes: true }, isValkey };
 }
 
 export interface ExportOptions {
@@ -49,9 +59,11 @@ export interface ExportOptions {
   /** Only the keys of this database are written, if it is given. */
   readonly database?: number | undefined;
   /** See `WriteOptions.onMismatch`. */
-  onMismatch(mismatch: Mismatch, key: SnapshotKey): void;
+  onMismatch(mismatch: FileMismatch, key: SnapshotKey): void;
   /** Called before a JSON document is written, which only a server with a JSON module loads. It may throw. */
   onDocument?(key: SnapshotKey): void;
+  /** Called after a key whose older siblings were left out. It may throw. */
+  onSiblings?(): void;
 }
 
 export class ExportEncoder {
@@ -83,7 +95,7 @@ export class ExportEncoder {
    * unless it holds the libraries, and may be empty. The last few bytes may be left for the next call.
    */
   *encode(keys: readonly SnapshotKey[]): Generator<Uint8Array> {
-    const { database } = this.#options;
+    const { database, format } = this.#options;
     const pending = this.#pending;
     let elements = 0;
     for (const key of keys) {
@@ -91,8 +103,11 @@ export class ExportEncoder {
       // Keys are in slot order, so the databases alternate.
       if (key.database !== this.#database) pending.raw(selectDatabase(key.database));
       this.#database = key.database;
-      if (!(key.content instanceof Uint8Array) && key.content.kind === KIND_JSON)
+      if (!(key.content instanceof Uint8Array) && key.content.kind === KIND_JSON) {
         this.#options.onDocument?.(key);
+        if (!format.isValkey && isTooDeepForRedis(documentOf(key.content)!))
+          this.#options.onMismatch('document-depth', key);
+      }
       const weight = key.content instanceof Uint8Array ? 1 : key.content.size;
       for (const chunk of encodeRecord(key, this.#recordOptions)) {
         let rest = chunk;
@@ -107,7 +122,9 @@ export class ExportEncoder {
         yield this.#take();
       }
       this.keys++;
-      if (key.siblings !== undefined && key.siblings.length > 0) this.keysWithSiblings++;
+      if (key.siblings === undefined || key.siblings.length === 0) continue;
+      this.keysWithSiblings++;
+      this.#options.onSiblings?.();
     }
   }
 
@@ -131,10 +148,24 @@ export class ExportEncoder {
   }
 }
 
+export function nameOfKey({ database, key }: Pick<SnapshotKey, 'database' | 'key'>): string {
+  return `${quotedKey(key)} in database ${database}`;
+}
+
 /** Names a key in a message, and says why it does not suit the file. */
-export function describeMismatch(mismatch: Mismatch, { database, key }: SnapshotKey): string {
-  const name = `${quotedKey(key)} in database ${database}`;
-  return mismatch === 'field-expiry'
-    ? `the hash ${name} has fields that expire, which Redis 7.4 and Valkey 9.0 each store in a format of their own`
-    : `the stream ${name} has a field or value of a length that Redis 8.8 and Valkey 9.1 store differently from earlier versions`;
+export function describeMismatch(mismatch: FileMismatch, key: Pick<SnapshotKey, 'database' | 'key'>): string {
+  const name = nameOfKey(key);
+  return {
+    'field-expiry': `the hash ${name} has fields that expire, which Redis 7.4 and Valkey 9.0 each store in a format of their own`,
+    'back-length': `the stream ${name} has a field or value of a length that Redis 8.8 and Valkey 9.1 store differently from earlier versions`,
+    'document-depth': `the JSON document ${name} has more than ${REDIS_DEPTH_MAX} levels of nesting, which Valkey allows and Redis does not`,
+  }[mismatch];
+}
+
+/** Says why a function library does not suit the file, or returns undefined if it does. */
+export function describeLibraryMismatch({ isValkey }: FileFormat, source: Uint8Array): string | undefined {
+  const name = isValkey ? undefined : valkeyNameIn(source);
+  if (name === undefined) return undefined;
+  const firstLine = byteString(source, 0, source.indexOf(0x0a));
+  return `the function library ${quotedKey(firstLine)} uses the name "${name}", which Valkey has and Redis lacks`;
 }

@@ -194,6 +194,23 @@ describe('exporting a cluster', { skip: skipWithout('redis-server') || skipWitho
     }
   });
 
+  it('writes a library that uses the name `server` only for Valkey', async () => {
+    await change(dure, [
+      'FUNCTION',
+      'LOAD',
+      "#!lua name=shop\nserver.register_function('f', function() end)",
+    ]);
+    try {
+      const { code, stderr } = await exportTo('library.rdb');
+      assert.equal(code, 1);
+      assert.match(stderr, /name=shop.*"server".*--for valkey.*--no-functions/);
+      assert.deepEqual(filesLike('library.rdb'), []);
+      succeeded(await exportTo('library.rdb', '--for', 'valkey-9.1'));
+    } finally {
+      await change(dure, ['FUNCTION', 'DELETE', 'shop']);
+    }
+  });
+
   it('exports the newest of several siblings, and fails unless that loss is accepted', async () => {
     await change(dure, ['DURE.POLICY', 'SET', 'cart:', 'PA/EC', 'SIBLINGS']);
     for (const value of ['older', 'newer']) await change(dure, ['SET', 'cart:1', value]);

@@ -43,7 +43,7 @@ describe('a Redis or Valkey replica', { skip: SKIP_WITHOUT_REPLICAS || skipWitho
     t.after(async () => {
       await replica.end();
       await until(
-        async () => (await infoField(dure, 'replication', 'connected_slaves')) === '0',
+        async () => /connected_slaves:0\r\n(?!.*refused)/s.test((await run('INFO', 'replication')) as string),
         'no replica',
       );
       await run('FLUSHALL');
@@ -211,6 +211,24 @@ describe('a Redis or Valkey replica', { skip: SKIP_WITHOUT_REPLICAS || skipWitho
       await replica.logged(complaint);
     });
   }
+
+  it('is refused once, in the status and the metrics, until the library that Redis lacks a name for is changed', async (t) => {
+    const load = (table: string) =>
+      run('FUNCTION', 'LOAD', 'REPLACE', `#!lua name=shop\n${table}.register_function('f', function() end)`);
+    const page = async (path: string): Promise<string> =>
+      (await fetch(`http://127.0.0.1:${port + 2000}/${path}`)).text();
+    const replica = await startReplica(t, 'redis-8');
+    await assertEqualData(replica);
+    await load('server');
+    await assert.rejects(run('DURE.WAITREPLICAS', 60_000), /is refused.*function library/);
+    await replica.logged(/(name=shop.*"server".*){2}/s);
+    assert.match(await page('status'), /"verdict":"degraded".*redis-replica-refused/);
+    assert.match(await page('metrics'), /^dure_redis_replicas_refused 1$/m);
+    await load('redis');
+    await assertEqualData(replica);
+    assert.deepEqual(replica.syncs, { full: 1, partial: 1 });
+    assert.doesNotMatch(await page('status'), /redis-replica-refused/);
+  });
 
   it('connects and resumes while the cluster is at its size limit', async (t) => {
     t.after(() => run('CONFIG', 'SET', 'maxmemory', 0));

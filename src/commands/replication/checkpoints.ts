@@ -24,7 +24,8 @@ export interface Checkpoint {
   readonly libraries: string;
 }
 
-const checkpointsVersion = 1;
+/** A replica whose checkpoints have another version loads a snapshot. One that has followed version 1 may differ from the cluster. */
+const checkpointsVersion = 2;
 /** A flush deletes the internal keys of its database, so they are kept in the one that is least likely to be used. */
 export const CHECKPOINTS_DATABASE: number = DATABASE_COUNT - 1;
 

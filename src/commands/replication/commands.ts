@@ -10,16 +10,18 @@
 
 import type { Steps } from '../../base/steps.ts';
 import { FeedOff, type FeedPage, type FeedStatus } from '../../node/api/changes.ts';
-import { describeMismatch, type ExportOptions } from '../../rdb/export-encoder.ts';
+import { describeLibraryMismatch, describeMismatch, type ExportOptions } from '../../rdb/export-encoder.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import { OK } from '../../resp/value.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import { waitTimeoutOf } from '../server/commands.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
+import { Admission } from './admission.ts';
 import { describeLeftOut } from './coverage.ts';
 import { handshakeOf, REDIS_FORMAT, recordOptions } from './handshake.ts';
 import { checkPermission } from './permission.ts';
+import { ReplicaRefused, refusalsOf } from './refusals.ts';
 import { ReplicaLink } from './replica-link.ts';
 import { REPLICA_LINKS, replicasOf } from './replicas.ts';
 import { endWait, Sender } from './sender.ts';
@@ -34,11 +36,20 @@ const errorNoReplica = errorReply(
 );
 const errorReplicaGone = errorReply('ERR a replica has disconnected, and may lack writes; try again');
 
+const errorSiblings = errorReply(
+  'ERR a key has siblings, and the file would have only the newest; resolve them, or use "dure export FILE --drop-siblings"',
+);
+const feedOff = new ReplicaRefused({ cause: 'the change feed is off', action: 'run "dure changes enable"' });
+
 const exportOptions: ExportOptions = {
   format: REDIS_FORMAT,
-  onMismatch: (mismatch, key) =>
-    refuse(errorReply(`ERR ${describeMismatch(mismatch, key)}; use "dure export FILE --for SERVER-VERSION"`)),
+  onMismatch: (mismatch, key) => refuseFile(describeMismatch(mismatch, key)),
+  onSiblings: () => refuse(errorSiblings),
 };
+
+function refuseFile(mismatch: string): never {
+  refuse(errorReply(`ERR ${mismatch}; use "dure export FILE --for SERVER-VERSION"`));
+}
 
 function replconf(call: Call): void {
   const { args, session } = call;
@@ -87,6 +98,10 @@ function sync(call: Call): void {
     const reader = withKeys ? yield* openSnapshot(call, sender) : undefined;
     try {
       const libraries = withFunctions ? librariesOf(call) : [];
+      for (const { source } of libraries) {
+        const mismatch = describeLibraryMismatch(REDIS_FORMAT, source);
+        if (mismatch !== undefined) refuseFile(mismatch);
+      }
       file = new SnapshotFile(call, sender, exportOptions, reader?.time ?? node.wall(), libraries);
       if (reader !== undefined) {
         yield* sender.nextTick();
@@ -122,12 +137,21 @@ function psync(call: Call): void {
     refuse(errorUnknownClient);
   const offset = clampedIntegerOf(args[2]!) - 1;
   checkConnection(call);
+  if (call.node.changes.status === undefined) new Admission(call, '').onRefused(feedOff);
   const link = new ReplicaLink(call, feedOf(call));
   context.audit?.logAction(session.requester, 'psync', '', 'started');
   session.isReplica = true;
   REPLICA_LINKS.set(session, link);
   const id = call.text(1);
   link.start(/^[0-9a-f]{40}$/.test(id) ? id : undefined, offset);
+}
+
+/** A refused replica has no link, but its operator may be about to promote it. @throws CommandError */
+function checkNoneRefused({ context }: Call): void {
+  const [refused] = refusalsOf(context.node).current;
+  if (refused === undefined) return;
+  const { address, cause, action } = refused;
+  refuse(errorReply(`ERR the replica ${address} is refused, and lacks data: ${cause}; ${action}`));
 }
 
 /** `DURE.WAITREPLICAS timeout [PARTIAL]`: waits until the replicas of this node have every write that was acknowledged before. */
@@ -137,6 +161,7 @@ function waitReplicas(call: Call): void {
   const timeoutMs = waitTimeoutOf(args[1]!);
   const leftOut = describeLeftOut(feedOf(call));
   const links = replicasOf(call.context.server);
+  checkNoneRefused(call);
   if (links.length === 0) refuse(errorNoReplica);
   if (leftOut !== undefined && args.length === 2) {
     const advice = 'add PARTIAL to wait for the other keys';
@@ -157,6 +182,7 @@ function waitReplicas(call: Call): void {
   session.blocked = true;
   sender.run(wait(), {
     onTick: () => {
+      checkNoneRefused(call);
       if (links.some((link) => link.isOver)) refuse(errorReplicaGone);
       if (node.monotonic() >= deadline)
         refuse(errorReply(`ERR a replica still lacks writes after ${timeoutMs} ms; see INFO replication`));

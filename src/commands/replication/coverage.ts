@@ -12,8 +12,8 @@ import type { ServerContext } from '../server/server-context.ts';
 
 /** Returns a text that changes whenever the covered keys do. Within a generation, only the policies can change them. */
 export function coverageDigestOf(node: NodeApi, feed: FeedStatus, server: ServerContext): string {
-  const lists = [feed.uncovered, coveredExceptionsOf(node, feed)].map((list) => listOf(list.toSorted()));
-  return server.sha256(bytesOf(`${feed.generation} ${lists.join(' but ')}`)).slice(0, 32);
+  const lists = [feed.uncovered, coveredExceptionsOf(node, feed)].map((list) => list.toSorted());
+  return server.sha256(bytesOf(JSON.stringify([feed.generation, lists]))).slice(0, 32);
 }
 
 /** Returns the covered prefixes within uncovered ones. Deleting the policy of one takes its keys out of the feed, and leaves `uncovered` as it is. */

@@ -50,6 +50,12 @@ export function handshakeOf(session: Session): Readonly<Handshake> {
   return handshakes.get(session) ?? initial;
 }
 
+/** Returns where a replica listens. */
+export function endpointOfReplica(session: Session): { readonly host: string; readonly port: number } {
+  const { host, port } = handshakeOf(session);
+  return { host: host ?? session.address.replace(/^\[|\]?:\d+$/g, ''), port: port! };
+}
+
 /** Returns the format that the replica is known to load. */
 export function formatOfReplica({ format, isRedis8 }: Readonly<Handshake>): FileFormat {
   return format ?? (isRedis8 ? REDIS_FORMAT : COMMON_FORMAT);

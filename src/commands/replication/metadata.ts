@@ -12,7 +12,7 @@ export const REPLICATION_COMMANDS: readonly CommandSpec[] = commandFamily('serve
     complexity: 'O(N) where N is the size of the data',
     order: 'barrier',
     differs:
-      'Only for `redis-cli --rdb` and `--functions-rdb`: it needs `REPLCONF capa eof` and `REPLCONF rdb-only 1` first, and no command stream follows the file. It also needs the permission of `DURE.SNAPSHOT`.',
+      'Only for `redis-cli --rdb` and `--functions-rdb`: it needs `REPLCONF capa eof` and `REPLCONF rdb-only 1` first, and no command stream follows the file. It also needs the permission of `DURE.SNAPSHOT`. It fails if a key has siblings, or if Redis could not load the file.',
   },
   {
     name: 'psync',
@@ -47,6 +47,6 @@ export const REPLICATION_COMMANDS: readonly CommandSpec[] = commandFamily('serve
     syntax: 'timeout [PARTIAL]',
     order: 'barrier',
     differs:
-      'Returns `OK` once each replica has applied every write that any node had acknowledged before the command, and has the current functions. It fails after `timeout` milliseconds (0 for never), if no replica is connected to this node, or if one disconnects. Without `PARTIAL`, it also fails if the change feed does not cover all keys.',
+      'Returns `OK` once each replica has applied every write that any node had acknowledged before the command, and has the current functions. It fails after `timeout` milliseconds (0 for never), if no replica is connected to this node, or if one is refused or disconnects. Without `PARTIAL`, it also fails if the change feed does not cover all keys.',
   },
 ]);

@@ -22,18 +22,20 @@ import {
   type FeedStatus,
 } from '../../node/api/changes.ts';
 import { endOfSnapshot, type SnapshotChanges, SnapshotFilter } from '../../node/api/snapshot-changes.ts';
-import { describeMismatch, type ExportOptions, type FileFormat } from '../../rdb/export-encoder.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import { compareFeedPositions, type FeedPosition } from '../../rows/feed-position.ts';
 import { refuse } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Library } from '../scripting/libraries.ts';
 import type { Call } from '../table/command.ts';
+import { Admission } from './admission.ts';
 import { CHECKPOINTS_DATABASE, type Checkpoint, findCheckpoint, storeCheckpoints } from './checkpoints.ts';
+import { Compatibility } from './compatibility.ts';
 import { coverageDigestOf, coverageOf, describeLeftOut } from './coverage.ts';
-import { formatOfReplica, handshakeOf } from './handshake.ts';
+import { endpointOfReplica, handshakeOf } from './handshake.ts';
 import { checkPermission } from './permission.ts';
 import { Progress } from './progress.ts';
+import { ReplicaRefused } from './refusals.ts';
 import { ERROR_GONE, endWait, Sender } from './sender.ts';
 import { KEEPALIVE_MS, librariesOf, openSnapshot, randomId, SnapshotFile } from './snapshot-file.ts';
 import { GETACK_UNIT, librariesUnit, PING_UNIT, StreamEncoder } from './stream-encoder.ts';
@@ -52,10 +54,6 @@ const pageRecordsMax = 10_000;
 const backlogBytes = 256 * 1024;
 const newline = bytesOf('\n');
 
-const nameVersion =
-  'Redis does not state its version, so name it at the replica, as in CONFIG SET replica-announce-ip redis-8.8';
-const needsFieldExpiry = `the replica must be Redis 7.4, Valkey 9.0 or later; ${nameVersion}`;
-
 const errorSilent = errorReply(`ERR the replica sent nothing for ${silenceMaxMs / 1000} s`);
 const errorDraining = errorReply('ERR this node is stopping; point the replica at another node');
 const errorCoverage = errorReply(
@@ -63,10 +61,6 @@ const errorCoverage = errorReply(
 );
 const errorNotContinued = errorReply(
   'ERR the change feed cannot continue the snapshot, because a restore or import was loading a collection, or the feed had dropped its latest records; the replica needs a new one',
-);
-const errorFieldExpiry = errorReply(`ERR a field of a hash has been given an expiry; ${needsFieldExpiry}`);
-const errorDocument = errorReply(
-  'ERR the cluster has a JSON document, which only a replica with a JSON module can load; if MODULE LIST at the replica shows one, say so there with CONFIG SET replica-announce-ip json, or with a version, as in redis-8.8-json',
 );
 
 const digestsOfLibraries: WeakMap<Library, string> = new WeakMap();
@@ -86,8 +80,8 @@ export class ReplicaLink {
   readonly #call: Call;
   readonly #sender: Sender;
   readonly #id: string;
-  readonly #format: FileFormat;
-  readonly #hasJson: boolean;
+  readonly #compatibility: Compatibility;
+  readonly #admission: Admission;
   readonly #feed: FeedStatus;
   readonly #coverage: string;
   /** The last one that the replica has acknowledged, and all later ones. */
@@ -95,6 +89,8 @@ export class ReplicaLink {
   #checkpointDueAt = 0;
   #checkedAt: number;
   #inputBytes = 0;
+  /** True from the start of a snapshot until the feed has continued it. */
+  #isSynchronizing = false;
   /** The digest of the function libraries that the replica has after the bytes sent so far. */
   #libraries = '';
   /** The offset from which it has them. */
@@ -105,14 +101,12 @@ export class ReplicaLink {
   /** @param call the replica's PSYNC */
   constructor(call: Call, feed: FeedStatus) {
     const { session, context, node } = call;
-    const handshake = handshakeOf(session);
-    this.host = handshake.host ?? session.address.replace(/^\[|\]?:\d+$/g, '');
-    this.port = handshake.port!;
+    ({ host: this.host, port: this.port } = endpointOfReplica(session));
     this.#call = call;
     this.#sender = new Sender(call);
     this.#id = randomId(context.server.random);
-    this.#format = formatOfReplica(handshake);
-    this.#hasJson = handshake.hasJson;
+    this.#compatibility = new Compatibility(handshakeOf(session));
+    this.#admission = new Admission(call, this.#compatibility.declaration);
     this.#feed = feed;
     this.#coverage = coverageDigestOf(node, feed, context.server);
     this.heardAt = node.monotonic();
@@ -155,6 +149,21 @@ export class ReplicaLink {
   }
 
   *#serve(formerId: string | undefined, offset: number): Steps<void> {
+    try {
+      const mayResume = yield* this.#admission.admit(this.#sender, () =>
+        this.#compatibility.checkLibraries(librariesOf(this.#call)),
+      );
+      yield* this.#synchronize(mayResume ? formerId : undefined, offset);
+    } catch (thrown) {
+      if (thrown instanceof ReplicaRefused) {
+        this.#isSynchronizing = false;
+        this.#admission.onRefused(thrown);
+      }
+      throw thrown;
+    }
+  }
+
+  *#synchronize(formerId: string | undefined, offset: number): Steps<void> {
     const { statistics } = this.#call.context;
     const resumed = formerId === undefined ? undefined : yield* this.#locate(formerId, offset);
     if (resumed === undefined) {
@@ -203,13 +212,15 @@ export class ReplicaLink {
     const reader = yield* openSnapshot(call, sender, (yield* this.#read({ after: 'latest' })).cursor);
     let file: SnapshotFile;
     try {
+      const { all, digest } = this.#currentLibraries();
+      this.#compatibility.checkLibraries(all);
       const { syncs } = call.context.statistics;
       syncs.full++;
       if (couldNotResume) syncs.partialRefused++;
       this.#accept(`+FULLRESYNC ${this.#id} 0`, 'file');
-      const { all, digest } = this.#currentLibraries();
+      this.#isSynchronizing = true;
       this.#libraries = digest;
-      file = new SnapshotFile(call, sender, this.#exportOptions(), reader.time, all);
+      file = new SnapshotFile(call, sender, this.#compatibility.exportOptions, reader.time, all);
       yield* file.sendKeys(reader, coverageOf(call.node, this.#feed));
     } finally {
       reader.close();
@@ -243,22 +254,6 @@ export class ReplicaLink {
     }
     const { offset, database } = encoder;
     return { offset, cursor: endOfSnapshot(changes), database, libraries: this.#libraries };
-  }
-
-  #exportOptions(): ExportOptions {
-    return {
-      format: this.#format,
-      onMismatch: (mismatch, key) => {
-        const advice = mismatch === 'field-expiry' ? needsFieldExpiry : nameVersion;
-        refuse(errorReply(`ERR ${describeMismatch(mismatch, key)}; ${advice}`));
-      },
-      onDocument: () => this.#checkHasJson(),
-    };
-  }
-
-  /** Without the module, a replica exits on a file that has a document, and skips a JSON command while its offset advances. */
-  #checkHasJson(): void {
-    if (!this.#hasJson) refuse(errorDocument);
   }
 
   /** Answers PSYNC. The connection then executes the replica's acknowledgements, and no reply may interrupt the stream. */
@@ -295,6 +290,8 @@ export class ReplicaLink {
       }
       cursor = page.cursor;
       filter.passed(cursor);
+      this.#isSynchronizing = false;
+      this.#admission.onOnline();
       // The cursor of an idle feed does not advance.
       const time = page.records.at(-1)?.time ?? this.#call.node.wall();
       this.progress!.onSent({ offset: encoder.offset, cursor, time });
@@ -325,12 +322,12 @@ export class ReplicaLink {
     return page!;
   }
 
-  /** @throws CommandError if the replica may not know the command. It would discard the whole transaction, and only log that. */
-  #inspect({ name, database }: FeedCommand): void {
+  /** @throws ReplicaRefused */
+  #inspect(command: FeedCommand): void {
+    const { name, database } = command;
     if (name === 'FLUSHALL' || (name === 'FLUSHDB' && database === CHECKPOINTS_DATABASE))
       this.#checkpointDueAt = 0;
-    if (name.startsWith('JSON.')) this.#checkHasJson();
-    if (name === 'HPEXPIREAT' && this.#format.target.fieldExpiry === undefined) refuse(errorFieldExpiry);
+    this.#compatibility.checkCommand(command);
   }
 
   /** Stores a checkpoint, and then sends the unit that is due, if any: changed functions, a request to acknowledge, or a PING. */
@@ -345,6 +342,7 @@ export class ReplicaLink {
     const first = this.#checkpoints.findLastIndex(({ offset }) => offset <= progress.acknowledgedOffset);
     const checkpoints = this.#checkpoints.slice(Math.max(0, first));
     const { all, digest } = this.#currentLibraries();
+    if (digest !== this.#libraries) this.#compatibility.checkLibraries(all);
     let unit: Uint8Array | undefined;
     if (checkpoints.length < checkpointsMax) {
       if (digest !== this.#libraries) unit = librariesUnit(all);
@@ -393,6 +391,7 @@ export class ReplicaLink {
     this.#inputBytes = link.inputBytes;
     if (now - this.#checkedAt < KEEPALIVE_MS) return;
     this.#checkedAt = now;
+    if (this.#isSynchronizing) this.#admission.onTick();
     checkPermission(call);
     if (!this.#isCoverageUnchanged()) refuse(errorCoverage);
     if (this.state === 'handshake') this.#sender.push(newline);
@@ -402,6 +401,7 @@ export class ReplicaLink {
   #end(error: ErrorReply): void {
     const { session } = this.#call;
     const replica = `${this.host}:${this.port}`;
+    if (this.#isSynchronizing) this.#admission.onSnapshotFailed(error);
     if (this.state === 'handshake') {
       session.isReplica = false;
       // After this code, a replica repeats PSYNC. After any other, it tries SYNC first.

@@ -5,6 +5,7 @@ import type { ServerContext } from '../server/server-context.ts';
 import type { Session } from '../session/session.ts';
 import type { CommandContext } from '../table/command.ts';
 import { describeLeftOut } from './coverage.ts';
+import { refusalsOf } from './refusals.ts';
 import type { ReplicaLink, ReplicaState } from './replica-link.ts';
 
 export const REPLICA_LINKS: WeakMap<Session, ReplicaLink> = new WeakMap();
@@ -51,10 +52,12 @@ export function replicaFields({ node, server }: CommandContext): (readonly [stri
   });
   const feed = links.length === 0 ? undefined : node.changes.status;
   const leftOut = feed && describeLeftOut(feed);
+  const refused = refusalsOf(node).current.map(({ address }) => address);
   return [
     ['connected_slaves', links.length],
     ...lines,
     ...(leftOut === undefined ? [] : [['dure_slaves_lack', leftOut] as const]),
+    ...(refused.length === 0 ? [] : [['dure_slaves_refused', refused.join()] as const]),
     ['master_replid', server.runId],
     ['master_repl_offset', masterOffsetOf(links)],
   ];

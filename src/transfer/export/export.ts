@@ -3,13 +3,14 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import {
   COMMON_FORMAT,
+  describeLibraryMismatch,
   describeMismatch,
   ExportEncoder,
   type FileFormat,
+  type FileMismatch,
   fileFormatOf,
 } from '../../rdb/export-encoder.ts';
 import { sourcesOf } from '../../rdb/functions.ts';
-import type { Mismatch } from '../../rdb/target.ts';
 import { ErrorReply } from '../../resp/value.ts';
 import type { SnapshotKey } from '../../rows/snapshot-key.ts';
 import type { Cluster } from '../cluster.ts';
@@ -22,6 +23,8 @@ export interface ContentOptions {
   readonly server: string | undefined;
   readonly database: number | undefined;
   readonly dropsFieldExpiry: boolean;
+  /** Only Dure will read the file, so it may have the libraries and documents that only Valkey loads. */
+  readonly isTemporary?: boolean;
 }
 
 export interface ExportCounts {
@@ -35,9 +38,9 @@ export interface ExportCounts {
 const progressEveryMs = 200;
 
 /** @throws TransferError for an unknown server */
-export function formatOf({ server }: ContentOptions): FileFormat {
+export function formatOf({ server, isTemporary }: ContentOptions): FileFormat {
   const format = server === undefined ? COMMON_FORMAT : fileFormatOf(server);
-  if (format !== undefined) return format;
+  if (format !== undefined) return isTemporary ? { ...format, isValkey: true } : format;
   throw new TransferError(
     `--for ${server}: expected Redis 7.0 or later, or Valkey, with a minor version, such as redis-7.4 or valkey-9.1`,
   );
@@ -66,13 +69,15 @@ export async function writeSnapshot(
     hashesWithoutExpiry: 0,
     documents: 0,
   };
-  const onMismatch = (mismatch: Mismatch, key: SnapshotKey): void => {
+  const onMismatch = (mismatch: FileMismatch, key: SnapshotKey): void => {
     if (mismatch !== 'field-expiry' || !options.dropsFieldExpiry) throw mismatchError(mismatch, key);
     counts.hashesWithoutExpiry++;
   };
   const { database } = options;
+  const format = formatOf(options);
+  for (const source of libraries) checkLibrary(format, source);
   const encoder = new ExportEncoder(
-    { format: formatOf(options), database, onMismatch, onDocument: () => counts.documents++ },
+    { format, database, onMismatch, onDocument: () => counts.documents++ },
     snapshot.time,
     libraries,
   );
@@ -99,11 +104,21 @@ export async function writeSnapshot(
   return { ...counts, keys: encoder.keys, keysWithSiblings: encoder.keysWithSiblings };
 }
 
-function mismatchError(mismatch: Mismatch, key: SnapshotKey): TransferError {
-  const advice =
-    mismatch === 'field-expiry'
-      ? 'such as --for redis-7.4 or --for valkey-9.0, or keep the fields without their expiry with --drop-field-expiry'
-      : 'such as --for redis-7.2 or --for valkey-9.1';
+function checkLibrary(format: FileFormat, source: Uint8Array): void {
+  const mismatch = describeLibraryMismatch(format, source);
+  if (mismatch === undefined) return;
+  throw new TransferError(
+    `the export stopped: ${mismatch}. For Valkey, add an option such as --for valkey-9.1. For Redis, load the library again with "redis" for "server", or leave out all libraries with --no-functions`,
+  );
+}
+
+function mismatchError(mismatch: FileMismatch, key: SnapshotKey): TransferError {
+  const advice = {
+    'field-expiry':
+      'such as --for redis-7.4 or --for valkey-9.0, or keep the fields without their expiry with --drop-field-expiry',
+    'back-length': 'such as --for redis-7.2 or --for valkey-9.1',
+    'document-depth': 'such as --for valkey-9.1, or flatten the document for Redis',
+  }[mismatch];
   return new TransferError(
     `the export stopped: ${describeMismatch(mismatch, key)}. Name the server that will load the file, ${advice}`,
   );

@@ -5,14 +5,17 @@ import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { Dispatcher } from '../../../src/commands/dispatcher.ts';
+import { withRefusedReplicas } from '../../../src/http/redis-replicas.ts';
 import type { NodeApi } from '../../../src/node/api/api.ts';
 import {
   type ChangesApi,
   CursorExpired,
   FEED_DEFAULTS,
+  type FeedCommand,
   type FeedRecord,
 } from '../../../src/node/api/changes.ts';
 import type { SnapshotChanges } from '../../../src/node/api/snapshot-changes.ts';
+import type { NodeStatus } from '../../../src/node/api/status.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import type { FeedPosition } from '../../../src/rows/feed-position.ts';
 import { FakeNode } from '../../support/fake-node.ts';
@@ -28,18 +31,20 @@ class Replica {
   received = '';
   dropped: string | undefined;
 
-  constructor(world: World, id: string, offset: number) {
+  /** @param options of REPLCONF. By default, each connection is another replica */
+  constructor(world: World, id: string, offset: number, options = `listening-port ${world.nextPort++}`) {
     this.client = new FakeClient(world.dispatcher, world.server);
     Object.assign(this.client.session.link, {
       push: (bytes: Uint8Array) => {
         this.received += byteString(bytes);
       },
+      log: (_: string, event: string) => world.events.push(event),
       disconnect: (_: string, { error }: { error: string }) => {
         this.dropped = error;
         this.client.session.end();
       },
     });
-    assert.equal(this.client.ask('replconf listening-port 6379 capa eof capa psync2'), '+OK|');
+    assert.equal(this.client.ask(`replconf ${options} capa eof capa psync2`), '+OK|');
     this.answer = this.client.send(['psync', id, String(offset + 1)]);
     world.pass(10);
   }
@@ -70,6 +75,8 @@ class World {
   /** The time of the feed's end, and of its floor. */
   end = 0;
   floor = 0;
+  nextPort = 10_000;
+  readonly events: string[] = [];
   snapshot: (cursor: FeedPosition) => SnapshotChanges | undefined = (after) => ({ after, included: [] });
 
   constructor() {
@@ -112,6 +119,25 @@ class World {
     return position;
   }
 
+  /** Adds a record of one command in database 0. */
+  record(name: FeedCommand['name'], ...args: string[]): void {
+    const commands = [{ database: 0, name, args: args.map(bytesOf) }];
+    this.records.push({ position: at(++this.end), time: 0, commands });
+    this.pass(10);
+  }
+
+  ask(...words: string[]): string {
+    return new FakeClient(this.dispatcher, this.server).askArgs(words);
+  }
+
+  /** The causes in the node's status. */
+  get refused(): string[] {
+    const status = { node: 'n1', reasons: [], verdict: 'well' } as unknown as NodeStatus;
+    const { reasons, verdict } = withRefusedReplicas(status, this.node);
+    assert.equal(verdict, reasons.length > 0 ? 'degraded' : 'well');
+    return reasons.map(({ what }) => what);
+  }
+
   pass(ms: number): void {
     for (let tick = 0; tick < 10; tick++) {
       this.node.now += ms / 10;
@@ -120,8 +146,8 @@ class World {
   }
 
   /** Returns a replica that has loaded a snapshot. */
-  online(): Replica {
-    const replica = new Replica(this, '?', -2);
+  online(options?: string): Replica {
+    const replica = new Replica(this, '?', -2, options);
     replica.acknowledge(0);
     this.pass(10);
     return replica;
@@ -273,5 +299,130 @@ describe('PSYNC', () => {
     const { dispatcher, server } = new World();
     const client = new FakeClient(dispatcher, server);
     assert.match(client.askArgs(['replconf', 'ip-address', 'a\r\nrole:slave']), /^-ERR syntax/);
+  });
+});
+
+describe('a replica that cannot hold the data', () => {
+  const redis = 'listening-port 6379';
+  const valkey = `${redis} version 9.1.0`;
+
+  /** Returns a world whose replica has just been dropped at a document, and a function that connects it again. */
+  function refusedAtDocument(): [World, (options?: string) => Replica] {
+    const world = new World();
+    const first = world.online(redis);
+    assert.equal(world.ask('set', 'secret', 'stands for the document'), '+OK|');
+    world.record('JSON.SET', 'secret', '$', '{}');
+    assert.match(first.dropped!, /"secret" in database 0 is a JSON document/);
+    assert.equal(first.stream, '');
+    return [world, (options = redis) => new Replica(world, first.id, 0, options)];
+  }
+
+  it('is refused once, and told why each time it asks', () => {
+    const [world, connect] = refusedAtDocument();
+    for (let second = 0; second < 590; second++) {
+      assert.match(connect().reply, /^-NOMASTERLINK "secret" .*replica-announce-ip json/);
+      world.pass(990);
+    }
+    assert.deepEqual(world.events, ['replica-connected', 'replica-refused']);
+    world.pass(11_000);
+    assert.equal(connect().reply, 'FULLRESYNC', 'the key may have changed');
+  });
+
+  it('is in the status and fails DURE.WAITREPLICAS, without the key, for as long as it asks', () => {
+    const [world, connect] = refusedAtDocument();
+    world.online();
+    world.pass(4000);
+    connect();
+    world.pass(4900);
+    const texts = [...world.refused, world.ask('dure.waitreplicas', '0')];
+    assert.equal(texts.length, 2);
+    for (const text of texts) assert.match(text, /^(?!.*secret).*:6379.*has a JSON document/);
+    world.pass(200);
+    assert.deepEqual(world.refused, []);
+  });
+
+  it('resumes at once when it declares a module', () => {
+    const [world, connect] = refusedAtDocument();
+    assert.equal(wordsOf(connect(`${redis} ip-address json`).stream!), 'JSON.SET secret $ {}');
+    assert.deepEqual(world.refused, []);
+  });
+
+  it('gets a snapshot ten seconds after the refusal if the key is gone, and is refused until it has loaded that', () => {
+    const [world, connect] = refusedAtDocument();
+    world.ask('del', 'secret');
+    world.pass(9900);
+    assert.match(connect().reply, /^-NOMASTERLINK/);
+    world.pass(100);
+    const replica = connect();
+    assert.equal(replica.reply, 'FULLRESYNC');
+    world.pass(8000);
+    assert.equal(world.refused.length, 1);
+    replica.acknowledge(0);
+    world.pass(10);
+    assert.deepEqual(world.refused, []);
+  });
+
+  it('is Redis, but not Valkey, for a document of 128 levels', () => {
+    const nested = (depth: number): string => '['.repeat(depth) + ']'.repeat(depth);
+    const writes = [
+      (depth: number) => ['JSON.SET', 'k', '$', nested(depth)] as const,
+      (depth: number) => ['JSON.SET', 'k', '$["[0][0]"][10]', nested(depth - 2)] as const,
+      (depth: number) => ['JSON.ARRINSERT', 'k', '$["a"]', '0', '1', nested(depth - 2)] as const,
+    ];
+    for (const write of writes) {
+      const world = new World();
+      const replicas = [redis, 'listening-port 6380 version 9.1.0'].map((options) =>
+        world.online(`${options} ip-address json`),
+      );
+      for (const depth of [127, 128]) {
+        const [name, ...args] = write(depth);
+        world.record(name, ...args);
+        const dropped = replicas.map((replica) => /127 levels/.test(replica.dropped ?? ''));
+        assert.deepEqual(dropped, [depth === 128, false]);
+      }
+    }
+  });
+
+  it('is Redis, but not Valkey, while a library uses the name `server`', () => {
+    const world = new World();
+    const load = (table: string): string =>
+      world.ask(
+        'function',
+        'load',
+        'replace',
+        `#!lua name=shop\n${table}.register_function('f', function() end)`,
+      );
+    const first = world.online(redis);
+    load('server');
+    world.pass(1500);
+    assert.match(first.dropped!, /name=shop.*"server"/);
+    assert.doesNotMatch(first.stream!, /shop/);
+    assert.match(new Replica(world, first.id, 0, redis).reply, /^-NOMASTERLINK .*name=shop/);
+    assert.match(world.refused[0]!, /function library/);
+    assert.match(new Replica(world, '?', -2, valkey).received, /server\.register_function/);
+    load('redis');
+    assert.match(new Replica(world, first.id, 0, redis).stream!, /redis\.register_function/);
+  });
+
+  it('gets one snapshot a minute after it has failed to load three', () => {
+    const world = new World();
+    const attempt = (): string => {
+      const replica = new Replica(world, '?', -2, redis);
+      replica.client.session.end();
+      world.pass(10);
+      return replica.reply.split(' ')[0]!;
+    };
+    assert.deepEqual([attempt(), attempt(), world.refused], ['FULLRESYNC', 'FULLRESYNC', []]);
+    assert.deepEqual([attempt(), attempt()], ['FULLRESYNC', '-NOMASTERLINK']);
+    assert.match(world.refused[0]!, /snapshots keep failing/);
+    world.pass(60_000);
+    assert.deepEqual([attempt(), attempt()], ['FULLRESYNC', '-NOMASTERLINK']);
+  });
+
+  it('is in the status while the feed is off', () => {
+    const world = new World();
+    Object.assign(world.node.changes, { status: undefined });
+    assert.match(new Replica(world, '?', -2, redis).reply, /dure changes enable/);
+    assert.match(world.refused[0]!, /feed is off/);
   });
 });

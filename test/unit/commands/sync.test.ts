@@ -160,6 +160,22 @@ describe('SYNC', () => {
     assert.notEqual(late.audited.at(-1), 'sync done');
   });
 
+  it('completes no file that lacks a sibling, or whose library would stop Redis', () => {
+    const siblings = [{ value: new Uint8Array(1), expireAt: 0 }];
+    const { serverContext, disconnects, request, open } = setUp([{ ...keyOf('a', 1), siblings }]);
+    request();
+    open();
+    serverContext.tick();
+    assert.deepEqual(disconnects, ['sync-failed']);
+
+    const other = setUp();
+    other.client.askArgs(['function', 'load', "#!lua name=a\nserver.register_function('f', function() end)"]);
+    const answer = other.request();
+    other.open();
+    assert.match(showReply(answer.reply), /^-ERR .*"server".*dure export/);
+    assert.deepEqual(other.received, []);
+  });
+
   it('opens no snapshot for the functions alone', () => {
     const { client, received, openings, request } = setUp();
     assert.equal(client.ask('replconf rdb-filter-only functions'), '+OK|');

@@ -488,6 +488,15 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
     );
   });
 
+  test('a refused Redis replica raises an alert for its node', () => {
+    const refused = (instance: string, values: string): Series =>
+      series('dure_redis_replicas_refused', { ...shop, instance }, values);
+    assertFiring(
+      [...neighbours, refused('n1', '1x30'), refused('n2', '0x30')],
+      [{ alertname: 'DureRedisReplicaRefused', ...shop, instance: 'n1' }],
+    );
+  });
+
   test('a shrunk backup raises an alert for its cluster', () => {
     const shrunk = (labels: Labels, values: string): Series =>
       series('dure_backup_shrunk', { ...labels, instance: 'n1' }, values);
