@@ -7,7 +7,7 @@ import { byteString } from '../base/bytes.ts';
 
 /** The tokens of Lua 5.1: a long comment or string, a short comment or string, a word or number, or an operator. */
 const luaToken =
-  /(?:--)?\[(=*)\[[\s\S]*?\]\1\]|--[^\r\n]*|"(?:[^"\\]+|\\[\s\S])*"|'(?:[^'\\]+|\\[\s\S])*'|\w+|\.\.+|[=~<>]=|\S/g;
+  /(?:--)?\[(=*)\[[\s\S]*?\]\1\]|--[^\r\n]*|(["'])[\s\S]*?(?<!\\)(?:\\\\)*\2|\w+|\.\.+|[=~<>]=|\S/g;
 /** Fields of the table `redis`. In Redis, reading one is an error while the library loads, and gives nil in a function. */
 const valkeyFields: ReadonlySet<string> = new Set(['SERVER_NAME', 'VALKEY_VERSION', 'VALKEY_VERSION_NUM']);
 

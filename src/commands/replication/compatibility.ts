@@ -51,8 +51,8 @@ interface Key {
   readonly key: ByteString;
 }
 
-/** The libraries in which no obstacle was found for Redis. A refused replica asks once a second. */
-const portableLibraries: WeakSet<Library> = new WeakSet();
+/** Why a library does not suit Redis, if it does not. A refused replica asks once a second. */
+const libraryMismatches: WeakMap<Library, string | undefined> = new WeakMap();
 
 export class Compatibility {
   /** Differs between replicas to which the checks apply differently. */
@@ -73,11 +73,12 @@ export class Compatibility {
   }
 
   checkLibraries(libraries: readonly Library[]): void {
+    if (this.#format.isValkey) return;
     for (const library of libraries) {
-      if (this.#format.isValkey || portableLibraries.has(library)) continue;
-      const detail = describeLibraryMismatch(this.#format, library.source);
+      const detail = libraryMismatches.getOrInsertComputed(library, () =>
+        describeLibraryMismatch(this.#format, library.source),
+      );
       if (detail !== undefined) throw new ReplicaRefused(obstacles.library, detail);
-      portableLibraries.add(library);
     }
   }
 

@@ -26,6 +26,7 @@ const needValkey = [
     "local function f(server) return server end return server.call('PING')",
     "for _, server in ipairs(keys) do end return server.call('PING')",
     "if keys[1] then local server = 1 else return server.call('PING') end",
+    "local a = '\\\\' .. '' return server.call('PING')",
     "local a = '--' return server.call('PING')",
     "--[==[ ]] ]==] return server.call('PING')",
     'return server == nil',
