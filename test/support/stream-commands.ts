@@ -83,7 +83,8 @@ export function streamCommand(prng: Prng, step: number): string[] {
       'XSETID',
       key(),
       prng.pick([id(), `${Math.floor(step / 20)}-${3 + prng.below(6) * prng.below(5)}`]),
-      ...maybe('ENTRIESADDED', '50', 'MAXDELETEDID', id()),
+      // The count never falls, because Dure would then limit the groups' counters, and Redis does so only from 8.10.
+      ...maybe('ENTRIESADDED', String(50 + step), 'MAXDELETEDID', id()),
     ],
     () => (prng.chance(0.2) ? ['DEL', key()] : ['TYPE', key()]),
     () => ['SET', '{t}word', 'a'],
