@@ -65,6 +65,11 @@ export function writeDocument(writer: RdbWriter, text: Uint8Array): void {
 
 /** Reads what follows the type byte, and returns the canonical text. @throws RdbError */
 export function readDocument(reader: RdbReader): JsonText {
+  return storedText(readDocumentText(reader));
+}
+
+/** Like `readDocument`, but returns the text as its module wrote it. @throws RdbError */
+export function readDocumentText(reader: RdbReader): Uint8Array {
   const id = reader.u64();
   const encoding = documentEncodingOf(id);
   if (encoding === undefined) throw new RdbError('unknown module type');
@@ -80,7 +85,7 @@ export function readDocument(reader: RdbReader): JsonText {
     field(FIELD.string).string();
   }
   field(FIELD.end);
-  return storedText(text);
+  return text;
 }
 
 /** Validates a document from outside, and returns its canonical text. @throws DocumentError */

@@ -18,6 +18,7 @@ import { Crc64 } from './crc64.ts';
 import {
   AUX_MODULE_DATA,
   AUX_SIBLING,
+  DROPPED,
   type KeyPiece,
   type OlderSibling,
   type RdbItem,
@@ -197,6 +198,7 @@ export class RdbParser {
     const problem = (yield* this.#scanner.value(this.#version, type)) ?? this.#problem;
     if (problem !== undefined)
       this.#items.push({ type: 'unsupported', database: this.#database, key, ...problem });
+    this.#scanner.dropped.clear();
     this.#expireAt = 0;
     this.#siblings = undefined;
     this.#siblingBytes = 0;
@@ -205,7 +207,7 @@ export class RdbParser {
 
   #onPiece({ payload, isLast }: ValuePiece): void {
     if (this.#problem !== undefined) return;
-    const piece: KeyPiece = {
+    const piece = this.#scanner.withDropped<KeyPiece>({
       type: 'key',
       database: this.#database,
       key: this.#key,
@@ -214,7 +216,7 @@ export class RdbParser {
       payload,
       index: this.#index++,
       isLast,
-    };
+    });
     this.#items.push(this.#siblings === undefined ? piece : { ...piece, siblings: this.#siblings });
   }
 
@@ -260,6 +262,7 @@ export class RdbParser {
         );
       default:
         if (opcode !== OPCODE.noEviction || isValkeyVersion(this.#version)) yield* this.#rejectRecord(opcode);
+        this.#scanner.dropped.add(DROPPED.noEviction);
     }
   }
 

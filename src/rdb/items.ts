@@ -8,11 +8,20 @@ export interface OlderSibling {
   readonly expireAt: number;
 }
 
+/** The state of a key that Dure cannot hold, for the user. The key is loaded without it. */
+export const DROPPED = {
+  noEviction: 'its protection from eviction (BLESS)',
+  producers: 'its idempotent producers and their settings (IDMP)',
+  released: 'the release of pending entries (XNACK), which now belong to the consumer with the empty name',
+  digits: 'the digits of a JSON number beyond the precision of a double',
+} as const;
+
 /** A whole value, or a part of a large one; see `KeyPiece`. */
 export interface ValuePiece {
   /** The RDB type byte and the value. */
   readonly payload: Uint8Array;
   readonly isLast: boolean;
+  readonly dropped?: readonly string[];
 }
 
 /**
@@ -35,6 +44,8 @@ export interface KeyPiece {
   /** Counts the pieces of a key from 0. */
   readonly index: number;
   readonly isLast: boolean;
+  /** On the last piece, the texts of `DROPPED` that apply to the key, if any. */
+  readonly dropped?: readonly string[];
   /** Newest first. Only backups have them. */
   readonly siblings?: readonly OlderSibling[];
 }

@@ -3,7 +3,7 @@
 import type { ByteString } from '../base/bytes.ts';
 import { ChunkedInput, type Steps } from './chunked-input.ts';
 import { OPCODE } from './codes.ts';
-import type { KeyPiece, UnsupportedKey, ValuePiece } from './items.ts';
+import { DROPPED, type KeyPiece, type UnsupportedKey, type ValuePiece } from './items.ts';
 import { dumpVersionOf, isKnownVersion, openDump, RdbError } from './rdb.ts';
 import { isKnownType, newerTypeOf, PIECE_BYTES, type ValueProblem, ValueScanner } from './value-scanner.ts';
 
@@ -16,7 +16,10 @@ function* scanValue(
   scanner: ValueScanner,
 ): Steps<ValueProblem | undefined> {
   let type = (yield* input.read(1))[0]!;
-  if (type === OPCODE.noEviction) type = (yield* input.read(1))[0]!;
+  if (type === OPCODE.noEviction) {
+    scanner.dropped.add(DROPPED.noEviction);
+    type = (yield* input.read(1))[0]!;
+  }
   if (isKnownType(version, type)) return yield* scanner.value(version, type);
   const detail =
     type === OPCODE.keyMetadata
@@ -38,7 +41,7 @@ export function* scanPieces(
   for (let at = 0; at < value.length; at += stepBytes) {
     input.feed(value.subarray(at, at + stepBytes));
     const step = steps.next();
-    for (const pieces of found.splice(0)) yield* pieces;
+    for (const pieces of found.splice(0)) for (const piece of pieces) yield scanner.withDropped(piece);
     if (step.done === true) return step.value;
     input.release();
   }

@@ -10,7 +10,7 @@ import type { ChunkedInput, Steps } from './chunked-input.ts';
 import { TYPE } from './codes.ts';
 import { BINARY_DOCUMENT, documentEncodingOf } from './documents.ts';
 import { isTemplateType, TemplateScanner } from './hash-templates.ts';
-import type { UnsupportedKey, ValuePiece } from './items.ts';
+import { DROPPED, type UnsupportedKey, type ValuePiece } from './items.ts';
 import { decompressLzf, isValkeyVersion, RdbError, RdbReader, TYPE_SHARED_MAX } from './rdb.ts';
 import { type RepackLimits, repack } from './repack.ts';
 
@@ -104,6 +104,8 @@ const layouts: Readonly<Record<number, Layout>> = {
 const layoutsOfValkey: Readonly<Record<number, Layout>> = { 22: counted('string', 'string', 'eight bytes') };
 const typeArray = 28;
 const streamIdBytes = 16;
+/** Redis's default for both settings of a stream's idempotent producers: their retention in seconds, and their number of ids. */
+const producerSettingDefault = 100;
 /** A pending entry has an id, a time and a count in its consumer group, and the id again in its consumer. */
 const pendingBytesMax = 2 * streamIdBytes + 8 + 9;
 
@@ -164,6 +166,8 @@ function nameOfModuleId(id: bigint): string {
 
 export class ValueScanner {
   readonly templates: TemplateScanner;
+  /** The texts of `DROPPED` that apply to the current key. The caller adds those of the records before it, and clears it after it. */
+  readonly dropped: Set<string> = new Set();
   readonly #input: ChunkedInput;
   readonly #pieceBytes: number;
   readonly #onPieces: (pieces: Iterable<ValuePiece>) => void;
@@ -227,6 +231,11 @@ export class ValueScanner {
       this.#onPieces(isOversized ? repack(piece, this.#limitsOf(type)) : [piece]);
     } while (left > 0);
     return this.#problem;
+  }
+
+  /** Returns a piece of the current key with the state that the key loses. */
+  withDropped<Piece extends ValuePiece>(piece: Piece): Piece {
+    return piece.isLast && this.dropped.size > 0 ? { ...piece, dropped: [...this.dropped] } : piece;
   }
 
   /** Reads and decodes a string. Returns undefined, having skipped it, if it is too long. */
@@ -345,11 +354,12 @@ export class ValueScanner {
     return count;
   }
 
-  /** Skips a count and that many stream ids. */
-  *#streamIds(): Steps {
+  /** Skips a count and that many stream ids. Returns true if there were any. */
+  *#streamIds(): Steps<boolean> {
     const bytes = (yield* this.#input.readLength()) * streamIdBytes;
     this.#limit(bytes);
     yield* this.#input.skip(bytes);
+    return bytes > 0;
   }
 
   /** Consumes what follows the entries of a stream; `streams.ts` decodes it. */
@@ -374,11 +384,13 @@ export class ValueScanner {
         yield* input.skip(type >= TYPE.stream72 ? 16 : 8);
         yield* this.#streamIds();
       }
-      if (type >= TYPE.stream88) yield* this.#streamIds();
+      if (type >= TYPE.stream88 && (yield* this.#streamIds())) this.dropped.add(DROPPED.released);
     }
     if (type < TYPE.stream86) return;
-    yield* input.skipLengths(2);
+    const settings = [yield* input.readLength(), yield* input.readLength()];
+    if (settings.some((setting) => setting !== producerSettingDefault)) this.dropped.add(DROPPED.producers);
     for (let producers = yield* input.readLength(); producers > 0; producers--) {
+      this.dropped.add(DROPPED.producers);
       yield* this.#string();
       for (let entries = yield* input.readLength(); entries > 0; entries--) {
         yield* this.#string();

@@ -6,7 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
+import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
+import { auxiliaryField, fileFooter, fileHeader } from '../../src/rdb/file-writer.ts';
 import { RdbWriter } from '../../src/rdb/rdb.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { ask, LIBRARY, randomKeys, send, writeKeys } from '../support/import-data.ts';
@@ -130,8 +132,11 @@ describe('dure import of append-only files', { skip: skipWithout('redis-server')
     const base = join(directory, 'appendonlydir', 'appendonly.aof.2.base.rdb');
     const unfinished = `${logOf('MULTI', 'SET uncommitted 1')}*3\r\n$3\r\nSE`;
     appendFileSync(base.replace('base.rdb', 'incr.aof'), unfinished);
-    const output = await imported(0, base, '--compare', 'full');
-    assert.match(output, new RegExp(`no differences[^]*ignores its last ${unfinished.length} bytes`));
+    const output = await imported(0, base, '--compare', 'full', '--allow-dropped');
+    assert.match(
+      output,
+      new RegExp(`Dropped: 1\n.*ignores its last ${unfinished.length} bytes[^]*no differences`),
+    );
     assert.equal(await ask(dure, ['FCALL', 'greet', 0]), '"hello"');
     await assertAsRedis(directory, 45);
 
@@ -186,6 +191,79 @@ describe('dure import of append-only files', { skip: skipWithout('redis-server')
     const { code, stderr } = await started.finished();
     assert.equal(code, 0, stderr);
     await assertAsRedis(directory, 3);
+  });
+
+  it('reports what a command sets that Dure cannot hold, and a trim that may go further', async () => {
+    const path = join(root, 'dropped.aof');
+    writeFileSync(
+      path,
+      logOf(
+        ...['SET blessed 1', 'BLESS SET blessed NO-EVICT', 'XADD once IDMP p 1 1-1 f v'],
+        ...['XADD trimmed 1-1 f v', 'XTRIM trimmed MAXLEN = 1 ACKED', 'XADD plain 1-1 MAXLEN ACKED IDMP 1'],
+        'JSON.SET price $ 0.123456789012345678',
+      ),
+    );
+    const listed =
+      /ropped: 4\n.*"blessed".*BLESS.*\n.*"once".*IDMP.*\n.*"trimmed".*ACKED.*\n.*"price".*digits.*\n.*--allow-dropped/;
+    assert.match(await imported(1, path, '--check'), listed);
+    assert.match(await imported(1, path), listed);
+    assert.equal(await ask(dure, ['EXISTS', 'blessed', 'once', 'trimmed', 'plain']), '4');
+  });
+
+  it('replays JSON commands as the module of their server ran them, or leaves the key out', async () => {
+    const far = 4_000_000_000_000;
+    const commands = logOf(
+      ...['JSON.SET emptied $ {"a":1}', `PEXPIREAT emptied ${far}`, 'JSON.DEL emptied .a'],
+      ...['JSON.SET replaced $ 1', `PEXPIREAT replaced ${far}`, 'JSON.MSET replaced . 2 plain $ {"a":[1]}'],
+      ...['JSON.SET cleared $ ["text",true]', 'JSON.CLEAR cleared $[0]', 'JSON.CLEAR cleared $[-1]'],
+      ...['JSON.SET sum $ 1.5', 'JSON.NUMINCRBY sum $ 0.5', "JSON.ARRAPPEND plain $['a'] 2"],
+      ...[
+        'JSON.SET cut $ "a"',
+        'JSON.STRAPPEND cut "\\u0000b"',
+        'JSON.SET slash $ {}',
+        'JSON.SET slash $["a/b"] 1',
+      ],
+      ...['JSON.SET descent $ {"a":1,"b":2}', 'JSON.DEL descent $..a'],
+      ...['JSON.MERGE merged $ {"a":null,"b":1}', 'JSON.SET trimmed $ [1,2]', 'JSON.ARRTRIM trimmed $ -1 9'],
+    );
+    const documentsOf = async (field: string, code: number): Promise<Record<string, string>> => {
+      const path = join(root, 'documents.aof');
+      const preamble = field === '' ? [] : [fileHeader(11), auxiliaryField(field, '9.1.0'), fileFooter()];
+      writeFileSync(path, Buffer.concat([...preamble, Buffer.from(commands)]));
+      await send(dure, [['FLUSHALL']]);
+      await imported(code, path);
+      const documents: Record<string, string> = {};
+      for (const key of (await send(dure, [['KEYS', '*']]))[0] as Uint8Array[]) {
+        const [text, expiry] = await send(dure, [
+          ['JSON.GET', key],
+          ['PEXPIRETIME', key],
+        ]);
+        documents[byteString(key)] = `${byteString(text as Uint8Array)} ${expiry}`;
+      }
+      return documents;
+    };
+    const plain = '{"a":[1,2]} -1';
+    // These are the results of valkey-json 1.1.
+    assert.deepEqual(await documentsOf('valkey-ver', 1), {
+      emptied: `{} ${far}`,
+      replaced: '2 -1',
+      cleared: '["",false] -1',
+      sum: '2 -1',
+      merged: '{"b":1} -1',
+      plain,
+    });
+    assert.deepEqual(await documentsOf('redis-ver', 0), {
+      replaced: `2 ${far}`,
+      cleared: '["text",true] -1',
+      sum: '2.0 -1',
+      merged: '{"a":null,"b":1} -1',
+      trimmed: '[2] -1',
+      plain,
+      cut: '"a\\u0000b" -1',
+      slash: '{"a/b":1} -1',
+      descent: '{"b":2} -1',
+    });
+    assert.deepEqual(await documentsOf('', 1), { plain });
   });
 
   it('expires no field before the end, and lists the keys of commands that Dure lacks', async () => {

@@ -72,6 +72,8 @@ describe('a load beyond maxmemory', { skip: skipWithout('redis-server') }, () =>
       assert.match(await output(start(source, '--compare', 'none'), 1), /evicted \d+ keys .* maxmemory/);
     }
     assert.match(await output(start(file, '--allow-eviction'), 0), /evicted \d+ keys/);
+    await emptyWithLimit('1mb', 'volatile-lru');
+    assert.match(await output(start(file, '--allow-eviction', '--compare', 'full'), 1), /were not compared/);
   });
 
   it('does not tell the user of a live import to switch the clients', async () => {

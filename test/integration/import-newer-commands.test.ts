@@ -120,16 +120,21 @@ describe('dure import of newer commands', () => {
       await until(async () => (await ask(source, 'HLEN', 'brief')) === 1, 'the expiry of the fields');
       let expected = await stateOf(source);
       followed.signal('SIGINT');
-      await ended(followed, 0);
+      // Only Redis has idempotent producers.
+      const code = name === 'redis-8' ? 1 : 0;
+      const dropped =
+        code === 1 ? /Dropped: 1\n {2}db 0 "once": its idempotent producers/ : /^(?!.*Dropped)/s;
+      assert.match(await ended(followed, code), dropped);
       assert.deepEqual(await stateOf(dure), expected, 'followed');
 
-      const load = async (path: string): Promise<void> => {
-        await ended(await startImport(path), 0);
+      const load = async (path: string, ...flags: string[]): Promise<void> => {
+        assert.match(await ended(await startImport(path, ...flags), flags.length > 0 ? 0 : code), dropped);
         assert.deepEqual(await stateOf(dure), expected, path);
       };
       await load(files);
       await run(source, ['SAVE', 'BGREWRITEAOF']);
       await load(join(directory, 'dump.rdb'));
+      await load(join(directory, 'dump.rdb'), '--allow-dropped');
       const isRewritten = async (): Promise<boolean> =>
         /aof_rewrite_in_progress:0/.test(String(await ask(source, 'INFO', 'persistence')));
       await until(isRewritten, 'the rewrite');
@@ -143,7 +148,10 @@ describe('dure import of newer commands', () => {
       const output = await ended(await startImport(files), 1);
       assert.match(output, /Left out: 2 .*"array": "ARSET" failed.*"s": "XNACK" failed/s);
       await run(source, ['SAVE']);
-      assert.match(await ended(await startImport(join(directory, 'dump.rdb')), 1), /Left out: 1 .*"array"/s);
+      assert.match(
+        await ended(await startImport(join(directory, 'dump.rdb')), 1),
+        /Left out: 1 .*"array".*Dropped: 2.*"s": the release of pending/s,
+      );
       assert.equal(await ask(dure, 'XACK', 's', 'g', 8), 1);
     });
   }

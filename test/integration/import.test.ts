@@ -117,10 +117,18 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
   });
 
   it('reads gzip and zstd, and checks against the default limits without a cluster', async () => {
-    const unused = `127.0.0.1:${await freePortBase(1)}`;
+    const httpPort = await freePortBase(1);
+    const stopped = mkdtempSync(join(directory, 'stopped'));
+    const running = JSON.parse(readFileSync(join(cluster.directory, 'cluster.json'), 'utf8'));
+    const nodes = [{ ...running.nodes[0], httpPort }];
+    writeFileSync(join(stopped, 'cluster.json'), JSON.stringify({ ...running, nodes }));
+    await ended(start([file, '--check', '--node', `127.0.0.1:${httpPort}`]), 1);
     for (const compress of [gzipSync, zstdCompressSync]) {
       writeFileSync(`${file}.z`, compress(readFileSync(file)));
-      const { stdout, stderr } = await ended(start([`${file}.z`, '--check', '--node', unused]), 0);
+      const { stdout, stderr } = await ended(
+        new ImportRun([`${file}.z`, '--check', '--data-dir', stopped], {}),
+        0,
+      );
       assert.match(
         stdout,
         /\n +0 +48 +12 +6 +6 +12 +6 +6 +0 +0 +0\n[\s\S]*72 keys.*1 function library\.\nEvery key fits/,
@@ -148,6 +156,30 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
     assert.equal(await ask(dure, ['GET', key]), '"mine"');
     await ended(start([urlOf(redis), '--replace', '--compare', 'full']), 0);
     await assertImported();
+  });
+
+  it('finds in a check the keys and libraries that exist, and the refusal of --follow', async () => {
+    const check = async (code: number, ...words: string[]): Promise<string> => {
+      const { stdout, stderr } = await ended(start([urlOf(redis), '--check', ...words]), code);
+      return stdout + stderr;
+    };
+    assert.doesNotMatch(await check(0, '--follow'), /already/);
+    await ended(start([urlOf(redis)]), 0);
+    assert.match(await check(0), /already has keys in database 0, 3, so --follow would need --replace/);
+    assert.match(await check(1, '--follow'), /already has keys.*With --replace/);
+
+    const { key } = databases.get(3)![0]!;
+    await send(dure, [
+      ['FUNCTION', 'LOAD', 'REPLACE', `${LIBRARY} -- changed`],
+      ['SELECT', 3],
+      ['SET', key, 'mine'],
+    ]);
+    const leftOut = /eft out: 2 \(function 1, exists 1\)/;
+    assert.match(await check(1), leftOut);
+    assert.match((await ended(start([urlOf(redis)]), 1)).stdout, leftOut);
+    await check(0, '--replace');
+    await check(0, '--follow', '--replace');
+    assert.equal(await ask(dure, ['SELECT', 3], ['GET', key]), '"mine"');
   });
 
   it('falls back to SCAN for a user without PSYNC and INFO, and prints no password', async () => {
@@ -417,6 +449,10 @@ describe('dure import', { skip: skipWithout('redis-server') }, () => {
     await send(dure, [['ACL', 'SETUSER', 'loader', 'on', '>pw', '~*', '+dure.load', '+function|load']]);
     const { stderr } = await ended(start([file, '--user', 'loader'], { DURE_PASSWORD: 'pw' }), 0);
     assert.match(stderr, /were not compared/);
+    await ended(
+      start([file, '--user', 'loader', '--replace', '--compare', 'sample'], { DURE_PASSWORD: 'pw' }),
+      1,
+    );
     await assertImported();
   });
 });

@@ -21,7 +21,8 @@ it('the migration guide leads from Redis to Dure and back', { skip }, async (t) 
   const guide = textOf('docs/operating/migrating-from-redis.md');
   const lines = [...guide.matchAll(/```sh\n(.*?)```/gs)].flatMap(([, block]) => block!.trim().split('\n'));
   const [check, follow, copy, ...back] = lines.map((line) => line.trim());
-  const [enable, replicate, info, wait, promote, exportFile, startRedis, fetchFile, ...rest] = back;
+  const [enable, strict, replicate, info, wait, promote, clear, exportFile, startRedis, fetchFile, ...rest] =
+    back;
   assert.deepEqual(rest, [], 'every command of the guide is run');
 
   const directory = mkdtempSync(join(tmpdir(), 'dure-migration-'));
@@ -36,7 +37,8 @@ it('the migration guide leads from Redis to Dure and back', { skip }, async (t) 
   const start = (line: string, redisPort = redis.port): TestProcess => {
     const [program, ...words] = line
       .replace(/\b(6379|6371)\b/g, (port) => String(port === '6379' ? redisPort : cluster.respPort(0)))
-      .split(' ');
+      .split(' ')
+      .map((word) => (word === '""' ? '' : word));
     const started = new TestProcess([...(program === 'dure' ? DURE : [program!]), ...words], {
       cwd: directory,
     });
@@ -76,6 +78,7 @@ it('the migration guide leads from Redis to Dure and back', { skip }, async (t) 
   const successor = await RedisServer.start(flags, 'redis-8');
   t.after(() => successor.end());
   await succeeds(start(enable!));
+  assert.equal(await succeeds(start(strict!, successor.port)), 'OK\n');
   await succeeds(start(replicate!, successor.port));
   await until(
     async () => /state=online.*behind_ms=\d/.test(await succeeds(start(info!))),
@@ -84,6 +87,7 @@ it('the migration guide leads from Redis to Dure and back', { skip }, async (t) 
   for (const port of [redis.port, cluster.respPort(1)]) await send(port, [['INCR', 'visits']]);
   assert.equal(await succeeds(start(wait!)), 'OK\n');
   await succeeds(start(promote!, successor.port));
+  assert.equal(await succeeds(start(clear!, successor.port)), 'OK\n');
   assert.equal(await ask(successor.port, ['DEBUG', 'DIGEST']), await ask(redis.port, ['DEBUG', 'DIGEST']));
   assert.equal(await ask(successor.port, ['FCALL', 'greet', 0]), '"hello"');
   assert.equal(await ask(successor.port, ['INCR', 'visits']), '102');

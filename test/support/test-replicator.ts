@@ -50,7 +50,7 @@ export class TestReplicator {
   private constructor(source: Source, target: Target, faulty: Cluster) {
     const master = source.masters[0]!;
     const onSkipped = (key: SkippedKey): void => void this.leftOut.add(idOf(key));
-    const copier = new DumpCopier({ master, target, mirrored: DATABASES, onSkipped });
+    const copier = new DumpCopier({ master, target, mirrored: DATABASES, onSkipped, onDropped: () => {} });
     const libraries = new LibraryCopier(source, target, new Findings(undefined));
     this.#close = () => {
       for (const each of [source, target, faulty]) each.close();
@@ -61,6 +61,7 @@ export class TestReplicator {
       cluster: faulty,
       copyLibraries: () => libraries.copyChanged(),
       warn: (message) => this.warnings.push(message),
+      onDropped: () => {},
       checkWrite: () => {},
       isLeftOut: (key) => this.leftOut.has(idOf(key)),
       keys: {

@@ -1,6 +1,8 @@
 /** The options of `dure import`. */
 
 import { Command, Option } from 'commander';
+import { InvalidAddress } from '../../transfer/errors.ts';
+import { isUrl } from '../../transfer/import/source-address.ts';
 import { withoutLineEnd } from '../config/text.ts';
 import type { ImportRequest } from './import.ts';
 import { addSeedOptions, type ParsedOptions, runTransfer, seedOptionsOf } from './options.ts';
@@ -13,18 +15,17 @@ SOURCE is an RDB file or an append-only file, plain or compressed with gzip or z
   rediss://host:6380                     with TLS; valkey:// and valkeys:// also work
 If the URL has no password, it is read from DURE_SOURCE_PASSWORD.
 
-The exit code is 1 if the import fails, leaves something out, causes evictions, or finds a difference.`;
+The exit code is 1 if the import fails, leaves out or drops something, causes evictions, or finds a difference.`;
 
 export function importCommand(): Command {
   const command = new Command('import')
     .description('copy keys from Redis, Valkey or their files')
     .argument('<source>', 'a file, an append-only directory, or a redis:// or rediss:// URL')
     .addOption(
-      new Option('--check', 'write nothing, and report what would not fit').conflicts([
-        'follow',
-        'replace',
-        'compare',
-      ]),
+      new Option(
+        '--check',
+        'write nothing, and report what an import with the other options would refuse, leave out or drop',
+      ).conflicts('compare'),
     )
     .option('--follow', "apply the source's writes until Ctrl-C or SIGTERM, which starts the cut-over")
     .option(
@@ -32,15 +33,21 @@ export function importCommand(): Command {
       'overwrite existing keys and libraries; with --follow, first empty each database in which the source has keys',
     )
     .addOption(
-      new Option('--compare <keys>', 'which keys to compare at the end')
-        .choices(['sample', 'full', 'none'])
-        .default('sample'),
+      new Option(
+        '--compare <keys>',
+        'which keys to compare at the end; by default a sample, if permitted',
+      ).choices(['sample', 'full', 'none']),
     )
     .option('--allow-eviction', 'succeed even if the cluster evicts keys to stay within maxmemory')
-    .option('--report <file>', 'write each key that is left out or differs to this file, as JSON lines')
-    .addOption(
-      new Option('--source-user <name>', 'user at the source, if the URL has none').env('DURE_SOURCE_USER'),
+    .option(
+      '--allow-dropped',
+      'succeed even if state that Dure cannot hold is dropped, such as search indexes; keys that are left out still fail',
     )
+    .option(
+      '--report <file>',
+      'write all that is left out, is dropped or differs to this file, as JSON lines',
+    )
+    .option('--source-user <name>', 'user at the source, if the URL has none; by default DURE_SOURCE_USER')
     .option(
       '--source-tls-authority-file <file>',
       'verify the source against the CA certificates in this file',
@@ -58,16 +65,39 @@ export function importCommand(): Command {
     });
 }
 
+/** The options that have a value, by their attributes. */
+const flags = {
+  report: '--report',
+  sourceUser: '--source-user',
+  sourceTlsAuthorityFile: '--source-tls-authority-file',
+  sourceTlsCertificateFile: '--source-tls-certificate-file',
+  sourceTlsKeyFile: '--source-tls-key-file',
+} as const;
+
+/** @throws InvalidAddress for an option that would have no effect */
+function checkOptions(source: string, given: ParsedOptions): void {
+  for (const [name, flag] of Object.entries(flags)) {
+    if (given[name] === '') throw new InvalidAddress(`${flag} has an empty value; nothing was written`);
+    if (given[name] !== undefined && name.startsWith('source') && !isUrl(source))
+      throw new InvalidAddress(`${flag} needs a URL as the source, not a file; nothing was written`);
+  }
+  const user = URL.parse(source)?.username ?? '';
+  if (given.sourceUser !== undefined && user !== '' && user !== encodeURIComponent(given.sourceUser))
+    throw new InvalidAddress('the URL and --source-user name different users; nothing was written');
+}
+
+/** @throws InvalidAddress */
 export function importOptionsOf(
   source: string,
   given: ParsedOptions,
   environment: NodeJS.ProcessEnv,
 ): ImportRequest {
+  checkOptions(source, given);
   const text = (name: string): string | undefined => (given[name] ? String(given[name]) : undefined);
   return {
     source,
     login: {
-      user: text('sourceUser'),
+      user: text('sourceUser') ?? (environment.DURE_SOURCE_USER || undefined),
       password: withoutLineEnd(environment.DURE_SOURCE_PASSWORD ?? ''),
       authorityFile: text('sourceTlsAuthorityFile'),
       certificateFile: text('sourceTlsCertificateFile'),
@@ -75,10 +105,14 @@ export function importOptionsOf(
       isInsecure: given.sourceInsecure === true,
     },
     seeds: { ...seedOptionsOf(given), environment },
-    mode: given.check ? 'check' : given.follow ? 'follow' : 'copy',
+    mode: given.follow ? 'follow' : 'copy',
+    isCheck: given.check === true,
+    needsCluster: Boolean(given.node || given.config),
     replace: given.replace === true,
     allowsEviction: given.allowEviction === true,
-    compare: given.compare as ImportRequest['compare'],
+    allowsDropped: given.allowDropped === true,
+    compare: (given.compare ?? 'sample') as ImportRequest['compare'],
+    mustCompare: given.compare !== undefined && given.compare !== 'none',
     report: text('report'),
   };
 }

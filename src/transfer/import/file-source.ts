@@ -10,6 +10,7 @@ import { readRdb } from '../rdb-input.ts';
 import { isAppendOnly, type LogFile, readLog } from './append-only/log-reader.ts';
 import { findManifest, type Manifest } from './append-only/manifest.ts';
 import type { ReadItems } from './append-only/replay.ts';
+import { droppedOfSource, type Findings } from './findings.ts';
 import type { ImportHost } from './host.ts';
 import { openInput } from './input-file.ts';
 
@@ -36,7 +37,7 @@ export class FileSource {
   }
 
   /** Call it once, before `items`. @throws TransferError */
-  async prepare(host: ImportHost): Promise<void> {
+  async prepare(host: ImportHost, findings: Findings): Promise<void> {
     const path = this.#path;
     let files: readonly LogFile[] | undefined = this.#manifest?.files.map((file) => ({
       path: file,
@@ -52,8 +53,10 @@ export class FileSource {
     }
     const { replay } = await import('./append-only/replay.ts');
     const directory = this.#makeDirectory();
-    const log = readLog(files, (message) => host.output.warn(message));
-    const { items, isBaseOnly } = await replay(log, directory, host);
+    const log = readLog(files, (detail) => findings.drop(droppedOfSource(detail)));
+    const { items, isBaseOnly } = await replay(log, directory, host, {
+      onDropped: (state) => findings.drop(state),
+    });
     this.#replayed = items;
     this.isPartial = this.#manifest === undefined && (isBaseOnly || /\.\d+\.(base|incr)\.[^/]+$/.test(path));
   }

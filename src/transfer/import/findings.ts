@@ -1,22 +1,27 @@
-/** Collects what an import left out and what differs: the first few for the terminal, and all in a file of JSON lines. */
+/** Collects what an import left out, what it dropped and what differs: the first few for the terminal, and all in a file of JSON lines. */
 
 import { randomUUID } from 'node:crypto';
 import { closeSync, openSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { escapeControls } from '../../base/control-characters.ts';
+import { strictUtf8Text } from '../../base/json.ts';
 import { quotedKey } from '../../base/quoted-key.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { TransferError } from '../errors.ts';
 import type { SkippedKey } from '../load-limits.ts';
 
 export interface Finding {
-  /** `function`: a library was refused, and `key` is its first line. */
-  readonly reason: SkippedKey['reason'] | 'function' | 'differs';
+  /** `function`: a library was refused, and `key` is its first line. `dropped`: see `DroppedState`. */
+  readonly reason: SkippedKey['reason'] | 'function' | 'differs' | 'dropped';
   readonly database: number;
   readonly key: ByteString;
   readonly detail: string;
 }
+
+/** State that an import does not copy, although it copies the key. */
+export type DroppedState = Omit<Finding, 'reason'>;
 
 const shownMax = 10;
 const rememberedBytesMax = 32 * 1024 * 1024;
@@ -24,6 +29,12 @@ const bufferedBytesMax = 64 * 1024;
 
 /** The database of a finding that is about a function library. */
 export const LIBRARIES = -1;
+/** The database of dropped state that belongs to no key. */
+const noKey = -2;
+
+export function droppedOfSource(detail: string): DroppedState {
+  return { database: noKey, key: '', detail };
+}
 
 export class Findings {
   readonly byReason: Map<Finding['reason'], number> = new Map();
@@ -31,13 +42,17 @@ export class Findings {
   readonly absent: Map<number, number> = new Map();
   leftOut = 0;
   differing = 0;
+  dropped = 0;
   readonly #firstLeftOut: Finding[] = [];
   readonly #firstDiffering: Finding[] = [];
+  readonly #firstDropped: Finding[] = [];
   readonly #path: string;
   #descriptor: number | undefined;
   #buffered = '';
   /** What was left out, by database and key. Beyond its limit, a key can be reported twice. */
   readonly #remembered: Map<string, Finding> = new Map();
+  /** The same for dropped state, which a followed source sets again with each command. */
+  readonly #rememberedDrops: Set<string> = new Set();
   #rememberedBytes = 0;
 
   /** @param path without it, a temporary file is written if there is more than the terminal shows */
@@ -47,14 +62,17 @@ export class Findings {
   }
 
   /** The first findings of each kind, as lines for the terminal. */
-  get shown(): { readonly leftOut: string[]; readonly differing: string[] } {
-    const lineOf = ({ database, key, detail }: Finding): string =>
-      `${database === LIBRARIES ? 'library' : `db ${database}`} ${quotedKey(key)}: ${detail.replace(/\p{Cc}/gu, ' ')}`;
+  get shown(): Readonly<Record<'leftOut' | 'differing' | 'dropped', string[]>> {
+    const lineOf = ({ database, key, detail }: Finding): string => {
+      const subject = `${database === LIBRARIES ? 'library' : `db ${database}`} ${quotedKey(key)}: `;
+      return (database === noKey ? '' : subject) + escapeControls(detail);
+    };
     return {
       leftOut: this.#firstLeftOut
         .filter(({ database, key }) => database >= DATABASE_COUNT || this.isLeftOut(database, key))
         .map(lineOf),
       differing: this.#firstDiffering.map(lineOf),
+      dropped: this.#firstDropped.map(lineOf),
     };
   }
 
@@ -82,6 +100,18 @@ export class Findings {
     this.#append(finding);
   }
 
+  drop(state: DroppedState): void {
+    const id = `${state.database} ${state.detail} ${state.key}`;
+    if (this.#rememberedDrops.has(id)) return;
+    if (this.#rememberedBytes < rememberedBytesMax) {
+      this.#rememberedDrops.add(id);
+      this.#rememberedBytes += 2 * id.length;
+    }
+    const finding = { reason: 'dropped', ...state } as const;
+    if (this.dropped++ < shownMax) this.#firstDropped.push(finding);
+    this.#append(finding);
+  }
+
   /** Withdraws the finding about a key that was left out, and that is now equal on both sides. */
   resolve(database: number, key: ByteString): void {
     const finding = this.#remembered.get(`${database} ${key}`);
@@ -98,10 +128,11 @@ export class Findings {
 
   /** Writes what is buffered, and returns the path of the file if it lists anything. */
   close(): string | undefined {
-    const isAllShown = this.#firstLeftOut.length < shownMax && this.differing <= shownMax;
+    const isAllShown =
+      this.#firstLeftOut.length < shownMax && Math.max(this.differing, this.dropped) <= shownMax;
     if (this.#descriptor === undefined && isAllShown) return undefined;
     closeSync(this.#write());
-    return this.leftOut + this.differing > 0 ? this.#path : undefined;
+    return this.leftOut + this.differing + this.dropped > 0 ? this.#path : undefined;
   }
 
   #count({ reason, database }: Finding, change: number): void {
@@ -111,8 +142,11 @@ export class Findings {
   }
 
   #append({ reason, database, key, detail }: Omit<Finding, 'reason'> & { reason: string }): void {
-    const name = /^[ -~]*$/.test(key) ? { key } : { keyBase64: Buffer.from(bytesOf(key)).toString('base64') };
-    this.#buffered += `${JSON.stringify({ reason, ...(database === LIBRARIES ? {} : { database }), ...name, detail })}\n`;
+    const text = strictUtf8Text(bytesOf(key));
+    const name =
+      text === undefined ? { keyBase64: Buffer.from(bytesOf(key)).toString('base64') } : { key: text };
+    const subject = database === noKey ? {} : database === LIBRARIES ? name : { database, ...name };
+    this.#buffered += `${escapeControls(JSON.stringify({ reason, ...subject, detail }))}\n`;
     if (this.#buffered.length > bufferedBytesMax) this.#write();
   }
 

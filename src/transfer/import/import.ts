@@ -8,7 +8,8 @@ import { CHUNKED_BYTES_MAX } from '../../rows/chunked-string.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import { EVICTION_ADVICE, type Evictions, readCapacities, watchEvictions } from '../capacity.ts';
 import { InvalidAddress, TransferError } from '../errors.ts';
-import { problemOfPiece, readLoadLimits } from '../load-limits.ts';
+import { readLoadLimits } from '../load-limits.ts';
+import type { CheckOptions } from './check.ts';
 import { Comparison, SAMPLE_KEYS } from './comparison.ts';
 import { DureSink } from './dure-sink.ts';
 import { FileSample } from './file-sample.ts';
@@ -17,7 +18,7 @@ import { Findings } from './findings.ts';
 import type { ImportHost, ImportOutput } from './host.ts';
 import { Intake, type Sink, TYPE_NAMES } from './intake.ts';
 import { linearizableCluster } from './live/linearizable-cluster.ts';
-import { LiveImport, mirroredDatabases } from './live/live-import.ts';
+import { LiveImport, mirroredDatabases, usedDatabases } from './live/live-import.ts';
 import { CommandRefused } from './session.ts';
 import { SizeEstimate } from './size-estimate.ts';
 import { type KeyCount, Source } from './source.ts';
@@ -29,10 +30,17 @@ export interface ImportOptions {
   /** A path or a URL. */
   readonly source: string;
   readonly login: SourceLogin;
-  readonly mode: 'check' | 'copy' | 'follow';
+  readonly mode: 'copy' | 'follow';
+  /** Write nothing, and report what that mode would refuse, leave out or drop. */
+  readonly isCheck: boolean;
+  /** The user has named the cluster, so a check must not do without it. */
+  readonly needsCluster: boolean;
   readonly replace: boolean;
   readonly allowsEviction: boolean;
+  readonly allowsDropped: boolean;
   readonly compare: 'sample' | 'full' | 'none';
+  /** The user has asked for the comparison, so the import fails if it cannot be made. */
+  readonly mustCompare: boolean;
   readonly report: string | undefined;
 }
 
@@ -79,22 +87,21 @@ export class Import {
     return this.#consequence;
   }
 
-  /** Returns false if anything was left out or differs. @throws TransferError */
+  /** Returns false if anything was left out or differs, or was dropped without consent. @throws TransferError */
   async run(): Promise<boolean> {
     try {
       await this.#openSource();
-      const { mode } = this.#options;
-      const isComplete =
-        mode === 'check'
-          ? await this.#check()
-          : await this.#compare(await (mode === 'follow' ? this.#follow() : this.#copy()));
+      const { mode, isCheck, allowsDropped } = this.#options;
+      const isComplete = isCheck
+        ? await this.#check()
+        : await this.#compare(await (mode === 'follow' ? this.#follow() : this.#copy()));
       if (this.#file?.isPartial) {
         this.#output.warn(
           `${this.#title} is only one file of an append-only directory, so keys may be missing or stale. Import the whole directory, with its manifest, and add --replace.`,
         );
         return false;
       }
-      return isComplete && this.#findings.leftOut === 0;
+      return isComplete && this.#findings.leftOut === 0 && (this.#findings.dropped === 0 || allowsDropped);
     } catch (error) {
       if (!(error instanceof TransferError) || error instanceof InvalidAddress) throw error;
       const said = /nothing was written/i.test(error.message) && this.#consequence.startsWith('Nothing');
@@ -171,27 +178,19 @@ export class Import {
     } finally {
       intake.abortUnfinished();
     }
-    for (const warning of intake.warnings) this.#output.warn(warning);
     return intake;
   }
 
   /** Returns false if the keys together exceed `maxmemory`. */
   async #check(): Promise<boolean> {
-    const { limits, size } = await this.#limits();
+    const options = await this.#checkCluster();
+    const { size } = options;
     this.#output.say(`Checking ${this.#title}. Nothing is written.`);
-    await this.#file?.prepare(this.#host);
-    const intake = await this.#read({
-      add: async (pieces) => {
-        for (const piece of pieces) {
-          if (piece.expireAt !== 0 && piece.expireAt <= Date.now()) continue;
-          const problem = problemOfPiece(piece, limits);
-          if (problem === undefined) size?.add(piece);
-          else this.#findings.add({ database: piece.database, key: piece.key, ...problem });
-        }
-      },
-      abort: () => {},
-      addLibrary: async () => {},
-    });
+    await this.#file?.prepare(this.#host, this.#findings);
+    // Only a check needs Lua.
+    const sink = new (await import('./check.ts')).CheckSink(options, this.#findings);
+    const intake = await this.#read(sink);
+    await sink.flush();
     this.#output.progress = undefined;
     const rows = [...intake.databases]
       .sort(([a], [b]) => a - b)
@@ -211,26 +210,50 @@ export class Import {
     const { fits, message } = size?.assess() ?? { fits: true };
     if (message !== undefined) this.#output.say(message);
     if (fits && this.#findings.leftOut === 0) this.#output.say('Every key fits.');
-    this.#listLeftOut('would be');
+    this.#listFindings('would be');
     if (fits) return true;
     const outcome = size?.evicts ? 'Keys would be evicted' : 'The import would stop with OOM';
     this.#output.say(`${outcome}, unless it replaces keys that Dure has. Raise maxmemory, or add nodes.`);
     return size?.evicts === true && this.#options.allowsEviction;
   }
 
-  async #limits(): Promise<{ readonly limits: LoadLimits; readonly size?: SizeEstimate }> {
+  /** Takes the steps with which an import begins, as far as they write nothing. @throws TransferError as that import would */
+  async #checkCluster(): Promise<CheckOptions> {
+    const { mode, replace, needsCluster } = this.#options;
+    const output = this.#output;
+    if (mode === 'follow') await this.#source!.trackMaster();
+    let target: Target;
     try {
-      const { cluster } = await this.#openTarget();
-      const limits = await readLoadLimits(cluster);
-      const nodes = await readCapacities(cluster);
-      const share = Math.min(1, cluster.replicas / cluster.nodes.length);
-      return nodes.length === 0 ? { limits } : { limits, size: new SizeEstimate(nodes, share) };
+      target = await this.#openTarget();
     } catch (error) {
-      if (!(error instanceof TransferError)) throw error;
-      this.#output.warn(
-        `checking against Dure's default limits, because those of the cluster are unknown: ${error.message}`,
+      if (!(error instanceof TransferError) || needsCluster || mode === 'follow') throw error;
+      output.warn(
+        `checking against an empty cluster with Dure's default limits, because none answers: ${error.message}`,
       );
-      return { limits: defaultLimits };
+      return { limits: defaultLimits, size: undefined, target: undefined, used: [], replace };
+    }
+    const { cluster } = target;
+    const limits = await readLoadLimits(cluster);
+    const nodes = await readCapacities(cluster);
+    const share = Math.min(1, cluster.replicas / cluster.nodes.length);
+    const size = nodes.length === 0 ? undefined : new SizeEstimate(nodes, share);
+    if (mode === 'follow')
+      await mirroredDatabases({ source: this.#source!, target, findings: this.#findings, output, replace });
+    const used = mode === 'follow' || replace ? [] : await this.#usedDatabases(target);
+    if (used.length > 0 && this.#source !== undefined)
+      output.say(`Dure already has keys in database ${used.join(', ')}, so --follow would need --replace.`);
+    return { limits, size, target, used, replace };
+  }
+
+  /** A user may have the permission to load keys, but not to read them. */
+  async #usedDatabases(target: Target): Promise<number[]> {
+    try {
+      return await usedDatabases(target, DATABASES);
+    } catch (error) {
+      if (!(error instanceof CommandRefused)) throw error;
+      throw new TransferError(
+        `the check needs permission to read Dure (+@read +select ~*), to find the keys that exist there: ${error.message}. With --replace, it does without`,
+      );
     }
   }
 
@@ -239,7 +262,7 @@ export class Import {
     const target = await this.#openTarget();
     // Fails before the source makes a snapshot if the user may not load keys.
     await readLoadLimits(target.cluster);
-    await this.#file?.prepare(this.#host);
+    await this.#file?.prepare(this.#host, this.#findings);
     const evictionsSince = await watchEvictions(target.cluster);
     const before = compare === 'none' ? new Map() : await this.#countKeys(target, DATABASES);
     const sample =
@@ -258,7 +281,7 @@ export class Import {
         (expired > 0 ? ` ${plural(expired, 'key')} had expired.` : '') +
         (intake.libraries.size > 0 ? ` The source has ${librariesText(intake)}.` : ''),
     );
-    this.#listLeftOut('was');
+    this.#listFindings('was');
     return { target, before, evictions: await evictionsSince(), counts: intake.databases, sample };
   }
 
@@ -290,13 +313,17 @@ export class Import {
     await live.run();
     output.progress = undefined;
     this.#hasSourceWrites = await watching!;
-    this.#listLeftOut('was');
+    this.#listFindings('was');
     const evictions = await evictionsSince();
     if (evictions !== undefined && !this.#options.allowsEviction) {
       output.say('Dure may lack keys of the source: do not switch the clients.');
       return { target, before, evictions };
     }
-    const missing = [...(findings.leftOut > 0 ? ['left out'] : []), ...(evictions ? ['evicted'] : [])];
+    const missing = [
+      ...(findings.leftOut > 0 ? ['left out'] : []),
+      ...(findings.dropped > 0 ? ['dropped'] : []),
+      ...(evictions ? ['evicted'] : []),
+    ];
     const except = missing.length > 0 ? `, except for what was ${missing.join(' or ')}` : '';
     output.say(
       (await this.#hasSourceWrites())
@@ -320,6 +347,16 @@ export class Import {
     }
   }
 
+  #listFindings(verb: 'was' | 'would be'): void {
+    const { dropped, shown } = this.#findings;
+    this.#listLeftOut(verb);
+    if (dropped === 0) return;
+    this.#output.say(`${verb === 'was' ? 'Dropped' : 'Would be dropped'}: ${formatCount(dropped)}`);
+    this.#list(shown.dropped, dropped);
+    if (!this.#options.allowsDropped)
+      this.#output.say('If the application does not need that, accept it with --allow-dropped.');
+  }
+
   #listLeftOut(verb: 'was' | 'would be'): void {
     const { leftOut, byReason, shown } = this.#findings;
     if (leftOut === 0) return;
@@ -340,9 +377,9 @@ export class Import {
     if (total > lines.length) this.#output.say(`  and ${formatCount(total - lines.length)} more`);
   }
 
-  /** Returns false if keys were evicted, if the sides differ, or if a full comparison was asked for and is not permitted. */
+  /** Returns false if keys were evicted, if the sides differ, or if a comparison was asked for and could not be made. */
   async #compare(copied: Copied): Promise<boolean> {
-    const { compare, mode, allowsEviction } = this.#options;
+    const { compare, mustCompare, mode, allowsEviction } = this.#options;
     const { evictions } = copied;
     const output = this.#output;
     this.#consequence = 'The import has ended, but the comparison has not.';
@@ -353,7 +390,7 @@ export class Import {
         return false;
       }
     }
-    let isEqual = true;
+    let isEqual = evictions === undefined || !mustCompare;
     try {
       if (compare !== 'none' && evictions === undefined && !this.#file?.isPartial)
         isEqual = await this.#compareSides(copied);
@@ -369,7 +406,7 @@ export class Import {
       output.warn(
         `the two sides were not compared, because that needs permission to read both (+@read +select ~*): ${error.message}`,
       );
-      isEqual = compare !== 'full' && this.#findings.differing === 0;
+      isEqual = !mustCompare && this.#findings.differing === 0;
     }
     if (await this.#hasSourceWrites()) {
       const remedy =
@@ -381,7 +418,7 @@ export class Import {
       );
       return false;
     }
-    if (!isEqual && mode === 'follow')
+    if (!isEqual && mode === 'follow' && evictions === undefined)
       output.say(
         'If clients already write to Dure, their writes appear as differences. Importing again would overwrite them.',
       );

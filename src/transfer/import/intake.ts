@@ -8,7 +8,8 @@ import { kindOfType } from '../../rdb/values.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { KIND_JSON } from '../../rows/names.ts';
 import type { DatabaseKey } from './database-key.ts';
-import type { Findings } from './findings.ts';
+import { droppedOfPiece } from './dropped-state.ts';
+import { droppedOfSource, type Findings } from './findings.ts';
 import { type KeyCount, type Master, ownsKey } from './source.ts';
 
 /** Writes keys and function libraries to Dure, or only checks them. */
@@ -22,8 +23,6 @@ export interface Sink {
 export const TYPE_NAMES = ['string', 'list', 'hash', 'set', 'zset', 'stream', 'json', 'other'] as const;
 type TypeName = (typeof TYPE_NAMES)[number];
 
-const warningsMax = 20;
-
 export interface DatabaseTally extends KeyCount {
   readonly byType: Record<TypeName, number>;
 }
@@ -32,8 +31,6 @@ export class Intake {
   /** Without the keys that have expired. */
   readonly databases: Map<number, DatabaseTally> = new Map();
   readonly libraries: Set<ByteString> = new Set();
-  /** What an RDB lacks or has beside its keys, and the import therefore misses. */
-  readonly warnings: Set<string> = new Set();
   keys = 0;
   bytes = 0;
   readonly #sink: Sink;
@@ -76,6 +73,11 @@ export class Intake {
     return (this.#database ?? database) === database && database < DATABASE_COUNT && ownsKey(master, key);
   }
 
+  /** Records something of the source that belongs to no key, and is not read. */
+  drop(detail: string): void {
+    this.#findings.drop(droppedOfSource(detail));
+  }
+
   /** Removes the part of a collection whose rest cannot be read. */
   abortUnfinished(): void {
     if (this.#unfinished !== undefined) this.#sink.abort(this.#unfinished.database, this.#unfinished.key);
@@ -83,11 +85,8 @@ export class Intake {
   }
 
   #noteField({ name, value }: AuxiliaryField): void {
-    if (this.warnings.size >= warningsMax) return;
-    if (name === AUX_MODULE_DATA) {
-      const module = byteString(value);
-      this.warnings.add(`data of the module type ${module} outside values, such as indexes, is not imported`);
-    }
+    if (name === AUX_MODULE_DATA)
+      this.drop(`data of the module type ${byteString(value)} outside values, such as indexes`);
   }
 
   #accepts(item: Extract<RdbItem, { key: ByteString }>, master: Master | undefined, now: number): boolean {
@@ -103,6 +102,8 @@ export class Intake {
     else if (master !== undefined && !ownsKey(master, key))
       problem = { reason: 'unsupported', detail: `a copy at ${master.name}, which does not own its slot` };
     if (problem !== undefined && isLast && !isExpired) this.#findings.add({ database, key, ...problem });
+    if (problem === undefined && item.type === 'key' && !isExpired)
+      for (const state of droppedOfPiece(item)) this.#findings.drop(state);
     return problem === undefined;
   }
 

@@ -2,8 +2,8 @@
  * Rewrites the commands that Redis 8 and Valkey 9 replicate and log as simpler ones with the same effect.
  *
  * A server passes a command on only if it took effect, so its conditions held and are dropped. The import then has to
- * find expiry times only in SET and HPEXPIREAT. The state of idempotent producers (Redis 8.6) is dropped, as it is
- * from an RDB file.
+ * find expiry times only in SET and HPEXPIREAT. The state of idempotent producers (Redis 8.6) and of BLESS (Redis 8.12) is
+ * dropped, as it is from an RDB file; `dropped-state.ts` reports that.
  */
 
 import { byteString, bytesOf } from '../../base/bytes.ts';
@@ -23,6 +23,7 @@ const rewrites: ReadonlyMap<string, Rewrite> = new Map<string, Rewrite>([
   ['hgetdel', (args) => [[bytesOf('HDEL'), args[1]!, ...args.slice(4)]]],
   ['xadd', withoutStreamOptions],
   ['xtrim', withoutStreamOptions],
+  ['bless', () => []],
   ['xcfgset', () => []],
   ['xidmprecord', () => []],
 ]);
@@ -88,6 +89,14 @@ function hashSetsOf(args: Args): Args[] {
  * which its replicas ignore and which a client may not combine with `=`.
  */
 function withoutStreamOptions(args: Args): Args[] {
+  const { kept, end, isIdempotent } = streamOptionsOf(args);
+  // Redis also passes on an XADD that it recognized as a duplicate, and leaves its ID as `*`.
+  if (isIdempotent && end < args.length && byteString(args[end]!) === '*') return [];
+  return [kept.length === end ? args : [...kept, ...args.slice(end)]];
+}
+
+/** Reads the options of XADD or XTRIM. `kept` has the arguments before `end` that Dure takes. */
+export function streamOptionsOf(args: Args): { kept: Args; end: number; isIdempotent: boolean } {
   const kept = args.slice(0, 2);
   let isIdempotent = false;
   let at = 2;
@@ -105,7 +114,5 @@ function withoutStreamOptions(args: Args): Args[] {
     } else if (isAnyWord(arg, ['NOMKSTREAM', 'KEEPREF', 'DELREF', 'ACKED'])) kept.push(args[at++]!);
     else break;
   }
-  // Redis also passes on an XADD that it recognized as a duplicate, and leaves its ID as `*`.
-  if (isIdempotent && at < args.length && byteString(args[at]!) === '*') return [];
-  return [kept.length === at ? args : [...kept, ...args.slice(at)]];
+  return { kept, end: at, isIdempotent };
 }

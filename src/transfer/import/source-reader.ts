@@ -48,7 +48,7 @@ export async function readServer(source: Source, intake: Intake, output: ImportO
       }
       isScanning = true;
       output.progress = progress;
-      await intake.add(await librariesOf(master, (message) => output.warn(message)));
+      await intake.add(await librariesOf(master, (detail) => intake.drop(detail)));
       for await (const keys of scanMaster(source, master)) {
         for (const items of piecesOfKeys(keys)) await intake.add(items, master);
       }
@@ -115,12 +115,12 @@ export async function* scanMaster(source: Source, master: Master): AsyncGenerato
 
 export async function librariesOf(
   { name, session }: Master,
-  warn: (message: string) => void,
+  drop: (detail: string) => void,
 ): Promise<FunctionLibrary[]> {
   const [reply] = await session.attempt(0, [['FUNCTION', 'LIST', 'WITHCODE']]);
   if (reply instanceof ErrorReply && !/unknown command/i.test(reply.text))
-    warn(
-      `${name} refused FUNCTION LIST (${reply.text}), so its function libraries, if it has any, are not imported.`,
+    drop(
+      `the function libraries of ${name}, if it has any, because it refused FUNCTION LIST (${reply.text})`,
     );
   return listOf(reply).map((library) => ({
     type: 'function',

@@ -8,7 +8,7 @@ import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { Crc64 } from '../../../src/rdb/crc64.ts';
 import { RdbParser } from '../../../src/rdb/file-parser.ts';
-import type { RdbItem } from '../../../src/rdb/items.ts';
+import { DROPPED, type RdbItem } from '../../../src/rdb/items.ts';
 import { ListpackWriter } from '../../../src/rdb/listpack.ts';
 import { RdbError, RdbReader, RdbWriter } from '../../../src/rdb/rdb.ts';
 import { piecesOfDump } from '../../../src/rdb/split-value.ts';
@@ -385,6 +385,14 @@ describe('RDB versions 15 to 17 and 81', () => {
 
   it('keeps the expiry that precedes the mark of BLESS', () => {
     assert.deepEqual(linesOf(versioned('REDIS0017', 252, time(7), 241, 0, 'k', 'v')), ['0 k 7']);
+  });
+
+  it('reports the mark of BLESS with its key alone, in a file and in a dump', () => {
+    const droppedOf = (items: Iterable<RdbItem>) =>
+      Array.from(items, (item) => item.type === 'key' && item.dropped);
+    const file = versioned('REDIS0017', 241, 0, 'blessed', 'v', 0, 'next', 'v');
+    assert.deepEqual(droppedOf(parseRdb(file)), [[DROPPED.noEviction], undefined]);
+    assert.deepEqual(droppedOf(piecesOfDump(0, 'k', 0, dumpOf(17, 241, 0, 'v'))), [[DROPPED.noEviction]]);
   });
 
   it("gives Valkey's own types their meaning in version 81", () => {

@@ -22,6 +22,20 @@ describe('the source of an import', () => {
     assert.deepEqual(loginOf('valkey://h', { user: 'bob', password: 'secret' }), ['bob', 'secret']);
   });
 
+  it('takes no option that would have no effect', () => {
+    for (const [source, given, message] of [
+      ['dump.rdb', { sourceUser: 'ann' }, /--source-user needs a URL/],
+      ['-', { sourceTlsKeyFile: 'key' }, /--source-tls-key-file needs a URL/],
+      ['rediss://h', { sourceTlsAuthorityFile: '' }, /--source-tls-authority-file has an empty value/],
+      ['dump.rdb', { report: '' }, /--report has an empty value/],
+      ['redis://ann:pw@h', { sourceUser: 'bob' }, /different users/],
+    ] as const)
+      assert.throws(() => importOptionsOf(source, given, {}), message);
+    const environment = { DURE_SOURCE_USER: 'bob' };
+    assert.equal(importOptionsOf('redis://ann:pw@h', { sourceUser: 'ann' }, environment).login.user, 'ann');
+    assert.equal(importOptionsOf('dump.rdb', {}, environment).login.user, 'bob');
+  });
+
   it('has a host, a port, TLS and a database', () => {
     const { endpoint, database } = parseSourceAddress('rediss://[::1]/0', {});
     assert.deepEqual(

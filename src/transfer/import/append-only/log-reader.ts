@@ -32,7 +32,7 @@ export async function isAppendOnly(path: string, input: ChunkReader): Promise<bo
  */
 export async function* readLog(
   files: readonly LogFile[],
-  warn: (message: string) => void,
+  drop: (detail: string) => void,
 ): AsyncGenerator<LogPart> {
   for (const file of files) {
     const { path } = file;
@@ -56,8 +56,8 @@ export async function* readLog(
     const problem = `the append-only file ${path} ends within a command or transaction`;
     if (file !== files.at(-1))
       throw new TransferError(`${problem}, and is not the last, so writes are missing; use an intact copy`);
-    warn(
-      `${problem}, as after a crash. Like Redis, the import ignores its last ${plural(parser.incompleteBytes, 'byte')}.`,
+    drop(
+      `${problem}, as after a crash or in an incomplete copy. Like Redis, the import ignores its last ${plural(parser.incompleteBytes, 'byte')}.`,
     );
   }
 }

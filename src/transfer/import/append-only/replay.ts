@@ -22,7 +22,7 @@ import { idOf } from '../database-key.ts';
 import type { ImportHost, ImportOutput } from '../host.ts';
 import { unshifted, withExpiries } from './expiry-shift.ts';
 import type { LogPart } from './log-reader.ts';
-import { Replayer } from './replayer.ts';
+import { type ForeignLog, Replayer } from './replayer.ts';
 
 /** Reads the result, as often as needed. */
 export type ReadItems = (
@@ -38,18 +38,23 @@ export interface Replayed {
 }
 
 /** Has field expiry, so every value suits it. */
-const content = { server: 'redis-7.4', database: undefined, dropsFieldExpiry: false };
+const content = { server: 'redis-7.4', database: undefined, dropsFieldExpiry: false, isTemporary: true };
 
-/** @param directory receives temporary files, which the caller removes @throws TransferError */
+/**
+ * @param directory receives temporary files, which the caller removes
+ * @param foreign undefined for Dure's own change feed
+ * @throws TransferError
+ */
 export async function replay(
   log: AsyncIterable<LogPart>,
   directory: string,
   { output, withScratchNode }: Pick<ImportHost, 'output' | 'withScratchNode'>,
+  foreign?: ForeignLog,
 ): Promise<Replayed> {
   const dataDir = join(directory, 'node');
   const path = join(directory, 'result.rdb');
   const replayer = await withScratchNode(dataDir, async (cluster) => {
-    const replayer = await apply(log, cluster, output);
+    const replayer = await apply(log, cluster, output, foreign);
     await save(cluster, path, output);
     return replayer;
   });
@@ -84,10 +89,15 @@ function countsOf({ keyCount, commandCount }: Replayer): string {
   return `${plural(keyCount, 'key')} and ${plural(commandCount, 'command')}`;
 }
 
-async function apply(log: AsyncIterable<LogPart>, cluster: Cluster, output: ImportOutput): Promise<Replayer> {
+async function apply(
+  log: AsyncIterable<LogPart>,
+  cluster: Cluster,
+  output: ImportOutput,
+  foreign: ForeignLog | undefined,
+): Promise<Replayer> {
   let replayer: Replayer | undefined;
   try {
-    const own = new Replayer(cluster, await cluster.connect(cluster.nodes[0]!));
+    const own = new Replayer(cluster, await cluster.connect(cluster.nodes[0]!), foreign);
     replayer = own;
     output.progress = () => `Replaying: ${countsOf(own)}`;
     for await (const part of log)

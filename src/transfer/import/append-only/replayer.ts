@@ -7,7 +7,7 @@
 
 import { type ByteString, byteString, bytesOf } from '../../../base/bytes.ts';
 import { isWord } from '../../../commands/arguments.ts';
-import type { AuxiliaryField, RdbItem, UnsupportedKey } from '../../../rdb/items.ts';
+import { type AuxiliaryField, DROPPED, type RdbItem, type UnsupportedKey } from '../../../rdb/items.ts';
 import { ErrorReply } from '../../../resp/value.ts';
 import { DATABASE_COUNT } from '../../../ring/databases.ts';
 import { type Cluster, isRetryable } from '../../cluster.ts';
@@ -15,11 +15,14 @@ import { TransferError } from '../../errors.ts';
 import { Loader } from '../../loader.ts';
 import type { Argument, RespConnection } from '../../resp-connection.ts';
 import { type DatabaseKey, idOf } from '../database-key.ts';
+import { droppedBy, droppedOfPiece, losesDigits } from '../dropped-state.ts';
+import type { DroppedState } from '../findings.ts';
 import { SourceTimeline } from '../live/source-timeline.ts';
-import { type Write, writesOf } from '../live/stream-writes.ts';
+import { dependsOnBlocks, type Write, writesOf } from '../live/stream-writes.ts';
 import { simplified } from '../simple-commands.ts';
 import type { LoggedCommand } from './command-parser.ts';
 import { shifted, withExpiries, withShiftedExpiry } from './expiry-shift.ts';
+import { dialectOf, inDialect, type ReplayedCommand } from './json-dialects.ts';
 
 const pipelineCommandsMax = 1000;
 const replyTimeoutMs = 600_000;
@@ -33,6 +36,14 @@ const barriers: ReadonlySet<string> = new Set(
 );
 const tooManyDatabases = new ErrorReply('ERR', `Dure has only the databases 0 to ${DATABASE_COUNT - 1}`);
 
+const trimmedFurther =
+  'perhaps acknowledged entries that Redis kept in a trim with MAXLEN and ACKED; its server or RDB file has them';
+
+/** A log that Redis or Valkey has written, whose commands may mean more than they do in Dure. */
+export interface ForeignLog {
+  onDropped(state: DroppedState): void;
+}
+
 export class Replayer {
   /** By key id. Like the node, it uses the database numbers from before any SWAPDB. */
   readonly lost: Map<string, UnsupportedKey> = new Map();
@@ -41,13 +52,15 @@ export class Replayer {
   keyCount = 0;
   commandCount = 0;
   readonly #connection: RespConnection;
+  readonly #foreign: ForeignLog | undefined;
   readonly #loader: Loader;
   readonly #timeline = new SourceTimeline(0, 0);
   /** For each database of the log, the node's database that holds it. SWAPDB, which Dure lacks, changes only this. */
   readonly #places: number[] = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
   #lostBytes = 0;
 
-  constructor(cluster: Cluster, connection: RespConnection) {
+  constructor(cluster: Cluster, connection: RespConnection, foreign?: ForeignLog) {
+    this.#foreign = foreign;
     this.#connection = connection;
     this.#loader = new Loader(cluster, {
       replace: true,
@@ -66,6 +79,8 @@ export class Replayer {
       if (item.type === 'key') {
         await this.#loader.add([withExpiries(item, shifted)]);
         if (item.isLast) this.keyCount++;
+        if (this.#foreign !== undefined)
+          for (const state of droppedOfPiece(item)) this.#foreign.onDropped(state);
       } else if (item.type === 'unsupported') {
         this.#loader.abort(item.database, item.key);
         this.#lose(item, item.detail, item.reason);
@@ -80,8 +95,8 @@ export class Replayer {
 
   async addCommands(commands: readonly LoggedCommand[]): Promise<void> {
     await this.flush();
-    const pipeline: LoggedCommand[] = [];
-    for (const command of commands.flatMap(simplified)) {
+    const pipeline: ReplayedCommand[] = [];
+    for (const command of this.#translated(commands)) {
       const isBarrier = barriers.has(command.name);
       if (isBarrier || pipeline.length === pipelineCommandsMax) await this.#send(pipeline.splice(0));
       if (command.name === 'swapdb') this.#swap(command);
@@ -96,6 +111,25 @@ export class Replayer {
     return this.#loader.flush();
   }
 
+  /** Returns the commands to replay, and reports what they lose. */
+  #translated(commands: readonly LoggedCommand[]): ReplayedCommand[] {
+    const foreign = this.#foreign;
+    const simple = commands.flatMap(simplified);
+    if (foreign === undefined) return simple;
+    for (const state of commands.flatMap(droppedBy)) foreign.onDropped(state);
+    const dialect = dialectOf(this.fields);
+    const replayed = simple.flatMap((command) => inDialect(command, dialect));
+    for (const command of replayed) {
+      const { name, args, database } = command;
+      const drop = (detail: string): void =>
+        foreign.onDropped({ database, key: byteString(args[1]!), detail });
+      if (dependsOnBlocks(command)) drop(trimmedFurther);
+      if (dialect !== 'redis' && name.startsWith('json.') && args.slice(3).some(losesDigits))
+        drop(DROPPED.digits);
+    }
+    return replayed;
+  }
+
   #swap({ args }: LoggedCommand): void {
     const [a = -1, b = -1] = args.slice(1).map((arg) => Number(byteString(arg)));
     const first = this.#places[a];
@@ -106,7 +140,8 @@ export class Replayer {
   }
 
   /** Returns a command with the node's databases. */
-  #placed({ name, args, database }: LoggedCommand): LoggedCommand {
+  #placed(command: ReplayedCommand): ReplayedCommand {
+    const { name, args, database } = command;
     const place = (number: number): number => this.#places[number] ?? number;
     const isDatabase = (at: number): boolean =>
       name === 'move' ? at === 2 : at > 3 && isWord(args[at - 1]!, 'DB');
@@ -114,23 +149,26 @@ export class Replayer {
       name === 'move' || name === 'copy'
         ? args.map((arg, at) => (isDatabase(at) ? bytesOf(String(place(Number(byteString(arg))))) : arg))
         : args;
-    return { name, args: placed, database: place(database) };
+    return { ...command, args: placed, database: place(database) };
   }
 
-  async #send(commands: readonly LoggedCommand[]): Promise<void> {
+  async #send(commands: readonly ReplayedCommand[]): Promise<void> {
     const requests: (readonly Argument[])[] = [];
     let selected = -1;
-    const indexes = commands.map((command) => {
+    // For each command, the index of its reply, or the error that stands for it.
+    const outcomes = commands.map((command) => {
       const isGlobal = ['flushall', 'function', 'script'].includes(command.name);
       const database = isGlobal ? 0 : command.database;
-      if (database >= DATABASE_COUNT) return undefined;
+      if (database >= DATABASE_COUNT) return tooManyDatabases;
+      if (command.instead instanceof ErrorReply) return command.instead;
       if (database !== selected) requests.push(['SELECT', database]);
       selected = database;
-      return requests.push(withShiftedExpiry(command)) - 1;
+      return requests.push(command.instead ?? withShiftedExpiry(command)) - 1;
     });
     const replies = await this.#connection.pipeline(requests, replyTimeoutMs);
     for (const [at, command] of commands.entries()) {
-      const reply = indexes[at] === undefined ? tooManyDatabases : replies[indexes[at]];
+      const outcome = outcomes[at]!;
+      const reply = typeof outcome === 'number' ? replies[outcome] : outcome;
       if (reply instanceof ErrorReply) this.#track(command, reply);
       else if (this.lost.size > 0) this.#track(command, undefined);
     }
@@ -202,9 +240,11 @@ function commandName(name: string): string {
   return JSON.stringify(name.slice(0, 64).toUpperCase());
 }
 
-/** The reply to an unknown command quotes its arguments, which are user data. */
+/** The reply to an unknown command quotes its arguments, which are user data. That of a script ends with its place. */
 function problemOf({ message }: ErrorReply): string {
-  return message.startsWith('unknown command') ? 'Dure lacks this command' : message;
+  return message.startsWith('unknown command')
+    ? 'Dure lacks this command'
+    : message.replace(/ script: \w{40}.*/, '');
 }
 
 function replayFailure(name: string, error: ErrorReply): TransferError {

@@ -4,7 +4,9 @@ import type { KeyPiece } from '../../../rdb/items.ts';
 import type { SkippedKey } from '../../load-limits.ts';
 import { Loader } from '../../loader.ts';
 import { type DatabaseKey, idOf } from '../database-key.ts';
+import { droppedOfPiece } from '../dropped-state.ts';
 import { type DumpedKey, piecesOfKeys, readDumps } from '../dump-reader.ts';
+import type { DroppedState } from '../findings.ts';
 import { CommandRefused, isRedirect } from '../session.ts';
 import { type Master, ownsKey } from '../source.ts';
 import type { Target } from '../target.ts';
@@ -26,6 +28,7 @@ export interface DumpCopierOptions {
   /** The databases that mirror the source. `deleteAll` leaves the others alone. */
   readonly mirrored: readonly number[];
   onSkipped(key: SkippedKey): void;
+  onDropped(state: DroppedState): void;
 }
 
 export class DumpCopier implements KeyCopier {
@@ -63,7 +66,10 @@ export class DumpCopier implements KeyCopier {
     for (const items of piecesOfKeys(keys)) {
       await this.#loader.add(items.filter((item): item is KeyPiece => item.type === 'key'));
       for (const item of items) {
-        if (item.type !== 'unsupported') continue;
+        if (item.type === 'key') {
+          for (const state of droppedOfPiece(item)) this.#options.onDropped(state);
+          continue;
+        }
         this.#loader.abort(item.database, item.key);
         this.#skip(item);
       }

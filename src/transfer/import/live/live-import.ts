@@ -37,7 +37,7 @@ const slotCheckMs = 2000;
 const passPauseMsMin = 1000;
 const howToCutOver = 'To cut over, stop the writers, then press Ctrl-C.';
 
-async function usedDatabases(target: Target, databases: readonly number[]): Promise<number[]> {
+export async function usedDatabases(target: Target, databases: readonly number[]): Promise<number[]> {
   const isEmpty = await Promise.all(databases.map((database) => target.isEmpty(database)));
   return databases.filter((_, at) => !isEmpty[at]);
 }
@@ -87,7 +87,13 @@ export class LiveImport {
     this.#copiers = new Map(
       source.masters.map((master) => [
         master,
-        new DumpCopier({ master, target, mirrored, onSkipped: (key) => findings.add(key) }),
+        new DumpCopier({
+          master,
+          target,
+          mirrored,
+          onSkipped: (key) => findings.add(key),
+          onDropped: (state) => findings.drop(state),
+        }),
       ]),
     );
   }
@@ -149,6 +155,7 @@ export class LiveImport {
         checkWrite: (key) => this.#checkWrite(master, key),
         isLeftOut: ({ database, key }) => this.#context.findings.isLeftOut(database, key),
         warn: (message) => output.warn(message),
+        onDropped: (state) => this.#context.findings.drop(state),
         loadRdb: (chunks, isAgain) => {
           const load = this.#loads.then(() => this.#load(master, chunks, isAgain));
           this.#loads = load.catch(() => {});
@@ -242,7 +249,6 @@ export class LiveImport {
     try {
       await readSnapshot(master, chunks, intake);
       for (const database of intake.databases.keys()) this.#checkDatabase(database);
-      for (const warning of intake.warnings) this.#context.output.warn(warning);
     } finally {
       intake.abortUnfinished();
       await sink.loader.flush();
@@ -259,7 +265,6 @@ export class LiveImport {
       findings,
       replace: this.#context.replace,
       mirrored: this.#mirrored,
-      warn: (message) => output.warn(message),
     });
     for (let number = 1; ; number++) {
       const isLast = this.#isCuttingOver;

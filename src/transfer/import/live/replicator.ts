@@ -10,6 +10,7 @@ import type { Cluster } from '../../cluster.ts';
 import { TransferError } from '../../errors.ts';
 import type { Endpoint } from '../../resp-connection.ts';
 import type { DatabaseKey } from '../database-key.ts';
+import type { DroppedState } from '../findings.ts';
 import { addressOf, type ReplicationPosition } from '../replication-link.ts';
 import type { KeyCopier } from './key-copier.ts';
 import { PipelineSender } from './pipeline-sender.ts';
@@ -25,6 +26,7 @@ export interface ReplicatorOptions {
   /** Makes Dure's function libraries those that the source has now. */
   copyLibraries(): Promise<void>;
   warn(message: string): void;
+  onDropped(state: DroppedState): void;
   /** Returns true for a key that Dure could not hold. Replaying a write would create a part of its value. */
   isLeftOut(key: DatabaseKey): boolean;
   /** Sees each key that the stream writes. @throws TransferError to end the import */
@@ -89,6 +91,7 @@ export class Replicator {
       unknownWrites,
       source: new SourceClient(source),
       warnOnce,
+      onDropped: (state) => options.onDropped(state),
       copyLibraries: () => options.copyLibraries(),
       checkWrite: (key) => options.checkWrite(key),
       isLeftOut: (key) => options.isLeftOut(key),

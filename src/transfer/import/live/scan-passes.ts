@@ -8,7 +8,7 @@ import { murmur3 } from '../../../base/murmur3.ts';
 import { absentFrom } from '../comparison.ts';
 import type { DumpedKey } from '../dump-reader.ts';
 import { importLibrary } from '../dure-sink.ts';
-import type { Findings } from '../findings.ts';
+import { droppedOfSource, type Findings } from '../findings.ts';
 import { keyCountsOf, type Master, type Source } from '../source.ts';
 import { librariesOf, scanMaster } from '../source-reader.ts';
 import type { Target } from '../target.ts';
@@ -53,7 +53,6 @@ export interface ScanPassOptions {
   /** Whether libraries that Dure had before may be replaced. */
   readonly replace: boolean;
   readonly mirrored: readonly number[];
-  warn(message: string): void;
 }
 
 export class ScanPasses {
@@ -103,8 +102,10 @@ export class ScanPasses {
   }
 
   async #copyLibraries(): Promise<void> {
-    const { source, target, findings, replace, warn } = this.#options;
-    const libraries = await librariesOf(source.masters[0]!, this.#libraries === undefined ? warn : () => {});
+    const { source, target, findings, replace } = this.#options;
+    const libraries = await librariesOf(source.masters[0]!, (detail) =>
+      findings.drop(droppedOfSource(detail)),
+    );
     for (const { source } of libraries)
       if (!this.#libraries?.has(byteString(source)))
         await importLibrary(target, findings, source, replace || this.#libraries !== undefined);

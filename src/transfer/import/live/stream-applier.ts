@@ -11,6 +11,8 @@ import { ProtocolError } from '../../../resp/parser.ts';
 import type { Cluster } from '../../cluster.ts';
 import { TransferError } from '../../errors.ts';
 import type { DatabaseKey } from '../database-key.ts';
+import { droppedBy } from '../dropped-state.ts';
+import { type DroppedState, droppedOfSource } from '../findings.ts';
 import { simplified } from '../simple-commands.ts';
 import { ExpiryProbes } from './expiry-probes.ts';
 import type { KeyCopier } from './key-copier.ts';
@@ -35,6 +37,7 @@ export interface ApplierContext {
   isLeftOut(key: DatabaseKey): boolean;
   /** Each message is shown once. */
   warnOnce(message: string): void;
+  onDropped(state: DroppedState): void;
 }
 
 /** Short enough for the probes of keys that expire in a few seconds to succeed. */
@@ -147,7 +150,9 @@ export class StreamApplier {
 
   #parse(chunk: Uint8Array): StreamCommand[] {
     try {
-      return this.#parser.push(chunk).flatMap(simplified);
+      const commands = this.#parser.push(chunk);
+      for (const state of commands.flatMap(droppedBy)) this.#context.onDropped(state);
+      return commands.flatMap(simplified);
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error;
       throw new TransferError(
@@ -233,6 +238,7 @@ export class StreamApplier {
     this.#context.warnOnce(
       'the source replicates scripts verbatim, so only the keys that they declare are followed, and others may differ; run CONFIG SET lua-replicate-commands yes on it, and import again',
     );
+    this.#context.onDropped(droppedOfSource('any writes of scripts to keys that they did not declare'));
   }
 
   /** Asks the source for the keys of commands that Dure lacks. */
@@ -253,8 +259,8 @@ export class StreamApplier {
         writes.set(command, foreignWrite(command, keys[at]!));
         if (keys[at]!.length > 0) continue;
         const name = JSON.stringify(command.name.slice(0, 64).toUpperCase());
-        this.#context.warnOnce(
-          `the source ran ${name}, which Dure lacks and which names no key; it was left out`,
+        this.#context.onDropped(
+          droppedOfSource(`the effect of ${name}, which Dure lacks and which names no key`),
         );
       }
     }

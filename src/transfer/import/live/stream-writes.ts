@@ -8,6 +8,7 @@ import { keysOf } from '../../../commands/table/key-specs.ts';
 import { DATABASE_COUNT } from '../../../ring/databases.ts';
 import type { Argument } from '../../resp-connection.ts';
 import type { DatabaseKey } from '../database-key.ts';
+import { streamOptionsOf } from '../simple-commands.ts';
 import type { SourceTimeline } from './source-timeline.ts';
 import type { StreamCommand } from './stream-parser.ts';
 
@@ -105,9 +106,10 @@ function writtenKeys(spec: CommandSpec, keys: readonly DatabaseKey[]): readonly 
  * Returns true for a trim with MAXLEN and ACKED. Redis stops at the end of a block of entries, although it has kept
  * referenced entries and the stream is still too long. Dure has no blocks, and would delete more.
  */
-function dependsOnBlocks({ name, args }: StreamCommand): boolean {
+export function dependsOnBlocks({ name, args }: Pick<StreamCommand, 'name' | 'args'>): boolean {
   if (name !== 'xadd' && name !== 'xtrim') return false;
-  return ['MAXLEN', 'ACKED'].every((word) => args.some((arg, at) => at >= 2 && isWord(arg, word)));
+  const options = streamOptionsOf(args).kept.slice(2);
+  return ['MAXLEN', 'ACKED'].every((word) => options.some((arg) => isWord(arg, word)));
 }
 
 /** A master replicates these commands only if they have moved something. */
