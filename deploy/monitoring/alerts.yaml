@@ -284,6 +284,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The change feed of {{ $labels.job }} will soon drop records that are not archived, and those times cannot be restored: run dure backup now, and more often"
+      - alert: DureRedisReplicaRefused
+        expr: dure_redis_replicas_refused > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} refuses a Redis or Valkey replica, which lacks data: dure status says why"
       - alert: DureNotWell
         expr: max by (cluster, namespace, job) (dure_verdict) > 0
         for: 15m

@@ -49,6 +49,7 @@ import { addFaultInjectionRoutes, type FaultInjector } from './page/fault-inject
 import { addInspectionRoute } from './page/inspection.ts';
 import { addPageRoutes, siteHeaders } from './page/page.ts';
 import { checkPlainText } from './plain-text.ts';
+import { withRefusedReplicas } from './redis-replicas.ts';
 import { addRepairRoute } from './repair.ts';
 import type { ReportSources } from './reports/routes.ts';
 import { BOOLEAN, INTEGER, listSchema, NUMBER, objectSchema, STRING } from './schema.ts';
@@ -370,7 +371,7 @@ export class HttpServer {
       async (request, reply) => {
         const user = await this.#authenticator.identify(request);
         const status = withCertificates(
-          withClientLimits(node.status(), this.#sources.respServer.statistics),
+          withRefusedReplicas(withClientLimits(node.status(), this.#sources.respServer.statistics), node),
           this.#sources,
         );
         reply.header('cache-control', 'no-store');

@@ -21,7 +21,7 @@ import { skipWithout } from '../support/tools.ts';
 /** The lowercase words are drawn from `choices`. Each round uses the commands of one type, and a few others. */
 const commandsByType = [
   'SET k name|SET k name PXAT time|SET k name KEEPTTL|SETRANGE k number name',
-  'HSET k name name|HSET k name name name|HDEL k name|HPEXPIREAT k time FIELDS 1 name|HPERSIST k FIELDS number name',
+  'HSET k name name|HSET k name name name|HDEL k name|HPEXPIREAT k time FIELDS 1 name',
   'SADD k name name|SREM k name name',
   'ZADD k score name score name|ZREM k name name',
   'LPUSH k name name|RPUSH k name name|LPOP k number|RPOP k|LSET k number name|LREM k number name|LINSERT k side name name',

@@ -58,6 +58,7 @@ export type ReasonCode =
   | 'client-buffers-full'
   | 'saturated'
   | 'wide-leader-saturated'
+  | 'redis-replica-refused'
   | 'backup-shrunk'
   | 'certificate-expires'
   | 'certificate-refused'

@@ -1,8 +1,9 @@
 /** Reads keys from a master with DUMP, in pages of bounded size. A JSON document whose dump is binary is read with JSON.GET. */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { OPCODE } from '../../rdb/codes.ts';
 import { isBinaryDocument } from '../../rdb/documents.ts';
-import type { KeyPiece, UnsupportedKey } from '../../rdb/items.ts';
+import { DROPPED, type KeyPiece, type UnsupportedKey } from '../../rdb/items.ts';
 import { RdbError } from '../../rdb/rdb.ts';
 import { piecesOfDump } from '../../rdb/split-value.ts';
 import { dumpOfDocument } from '../../rdb/value-writer.ts';
@@ -20,6 +21,8 @@ export interface DumpedKey {
   readonly expireAt: number;
   /** The master's replication offset when the key was read, or -1. */
   readonly offset: number;
+  /** For a document that was read with JSON.GET: its binary dump had the mark of BLESS. */
+  readonly isBlessed?: boolean;
 }
 
 const pageBytesMax = 8 * 1024 * 1024;
@@ -82,7 +85,14 @@ async function readPage(
     const documents = dumped.filter(isBinary).map(({ key }) => key);
     if (documents.length === 0) return dumped;
     try {
-      return [...dumped.filter((key) => !isBinary(key)), ...(await read('JSON.GET', documents))];
+      const blessed = new Set(
+        dumped.filter(({ dump }) => dump?.[0] === OPCODE.noEviction).map(({ key }) => key),
+      );
+      const texts = (await read('JSON.GET', documents)).map((each) => ({
+        ...each,
+        isBlessed: blessed.has(each.key),
+      }));
+      return [...dumped.filter((key) => !isBinary(key)), ...texts];
     } catch (error) {
       if (!(error instanceof CommandRefused) || isRedirect(error.reply)) throw error;
       if (error.reply.code === 'NOPERM' || attempt === documentAttemptsMax) return dumped;
@@ -155,11 +165,11 @@ function dumpedKeys(
 export function* piecesOfKeys(keys: readonly DumpedKey[]): Generator<(KeyPiece | UnsupportedKey)[]> {
   let page: (KeyPiece | UnsupportedKey)[] = [];
   let bytes = 0;
-  for (const { database, key, expireAt, dump } of keys) {
+  for (const { database, key, expireAt, dump, isBlessed } of keys) {
     if (dump === undefined) continue;
     try {
       for (const piece of piecesOfDump(database, key, expireAt, dump)) {
-        page.push(piece);
+        page.push(isBlessed && piece.type === 'key' ? { ...piece, dropped: [DROPPED.noEviction] } : piece);
         bytes += piece.type === 'key' ? piece.payload.length : 0;
         if (bytes < 1024 * 1024) continue;
         yield page;
