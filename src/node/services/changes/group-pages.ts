@@ -19,6 +19,7 @@ import {
 import { compareRowTimestamps, type Row } from '../../../rows/row.ts';
 import { CursorExpired, type FeedPage, type FeedRecord } from '../../api/changes.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
+import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import { decodeGroupChanges, type GroupChanges } from '../../logged/feed/feed-control.ts';
 import { feedSlotsOf } from '../../logged/feed/feed-slots.ts';
 import type { FeedRange } from '../../logged/feed/stored-feed.ts';
@@ -114,7 +115,9 @@ function laterReading(a: HlcReading, b: HlcReading): HlcReading {
 export function findEnd(context: ChangesContext, done: Done<FeedPosition>, isNew = false): void {
   new Round(context).askAll(undefined, (answers) => {
     if (answers instanceof CodedError) return done(answers);
-    const latest = isNew ? { time: latestOf(answers).time + 1, logical: 0 } : latestOf(answers);
+    // After a loss of data, the logs may have forgotten the times up to which readers had come. Only the clock is then past those.
+    const time = Math.max(latestOf(answers).time, Math.floor(timestampNow(context)));
+    const latest = isNew ? { time: time + 1, logical: 0 } : latestOf(answers);
     const end = positionAt(latest);
     if (answers.every(({ resolved }) => compareMarks(resolved, latest) === 0)) done(end);
     else
