@@ -21,9 +21,15 @@ groups:
         labels: { severity: page }
         annotations:
           summary: Requests on some keys fail because too few of their replicas are reachable
-      # Quorum and storage have alerts of their own; the siblings and hints limits too.
+      - alert: DureMajorityLost
+        expr: max by (cluster, namespace, job) (dure_partitions_majority_lost) > 0
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: "Most replicas of some keys have lost their disks, and requests are refused until an operator runs dure node accept-loss"
+      # Quorum, lost majorities and storage have alerts of their own; the siblings and hints limits too.
       - alert: DureRefusingRequests
-        expr: dure_refusing{reason!~"quorum-lost|storage-.*|siblings-full|hints-full"} == 1
+        expr: dure_refusing{reason!~"quorum-lost|majority-lost|storage-.*|siblings-full|hints-full"} == 1
         for: 1m
         labels: { severity: page }
         annotations:

@@ -21,6 +21,7 @@ import { GROUP_MUTANTS } from './groups.ts';
 import { HINT_MUTANTS } from './hints.ts';
 import { LIVENESS_MUTANTS } from './liveness.ts';
 import { LOG_MUTANTS } from './log.ts';
+import { LOST_MAJORITY_MUTANTS } from './lost-majority.ts';
 import type { Mutant } from './mutant.ts';
 import { POLICY_MUTANTS } from './policies.ts';
 import { PUBSUB_MUTANTS } from './pubsub.ts';
@@ -44,6 +45,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SIBLING_MUTANTS,
   ...COLLECTION_MUTANTS,
   ...LOG_MUTANTS,
+  ...LOST_MAJORITY_MUTANTS,
   ...GROUP_MUTANTS,
   ...RETRY_MUTANTS,
   ...LIVENESS_MUTANTS,

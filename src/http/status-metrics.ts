@@ -147,6 +147,11 @@ export const STATUS_METRICS: readonly Metric<NodeStatus>[] = [
     (s) => (s.withoutMajority?.lastAt ?? 0) / 1000,
   ],
   [
+    'dure_partitions_majority_lost',
+    'Partitions that refuse requests until an operator accepts that most of their replicas have lost their disks',
+    (s) => s.lostMajority?.partitions ?? 0,
+  ],
+  [
     'dure_partitions_on_stand_ins',
     'Partitions that reach a quorum only with fallback nodes',
     (s) => s.partitions.onStandIns,

@@ -249,6 +249,13 @@ export const STATUS_SCHEMA: object = objectSchema(
       ),
     ),
     leaderChanges: objectSchema(Object.fromEntries(LEADER_CHANGE_REASONS.map((reason) => [reason, INTEGER]))),
+    lostMajority: objectSchema({
+      groups: listSchema(
+        objectSchema({ members: listSchema(STRING), lost: listSchema(STRING), partitions: INTEGER }),
+      ),
+      partitions: INTEGER,
+      disks: listSchema(objectSchema({ node: STRING, id: INTEGER })),
+    }),
     withoutMajority: objectSchema({
       updates: INTEGER,
       firstAt: INTEGER,

@@ -4,10 +4,24 @@
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
-import { AWAITED, type Entry, type Message, type Position } from './messages.ts';
+import {
+  AWAITED,
+  DISK_STATES,
+  type DiskState,
+  type Entry,
+  type Message,
+  type Position,
+  type Status,
+} from './messages.ts';
 
 /** The message types, indexed by their number on the wire. New types must be added at the end. */
 const types = ['append', 'appended', 'poll', 'status', 'campaign', 'request-vote', 'vote'] as const;
+
+/**
+ * Marks the optional byte of a status that holds the state of the disk. It precedes the host's optional byte, whose values are lower.
+ * A node of 0.6.0 takes it for that byte, and so for an unknown cause of a leader change, which affects only a log line.
+ */
+const diskTag = 128;
 
 export type EntryDecoder<E> = (position: Position, isContinued: boolean, payload: Uint8Array) => E;
 
@@ -64,18 +78,41 @@ export function writeMessage(writer: ByteWriter, message: Message<Entry>): void 
       writer.u8(Number(message.hasLostData));
       return;
     case 'status':
-      writer.u48(message.round);
-      writer.f64(message.promised);
-      writePosition(writer, message.last);
-      writePosition(writer, message.required);
-      writer.u8(Number(message.isVoter));
-      writer.u8(Number(message.hasLeader));
+      writeStatus(writer, message);
       return;
     default:
       writer.f64(message.ballot);
       if (message.type === 'request-vote') writePosition(writer, message.last);
       else if (message.type === 'vote') writer.u8(Number(message.isGranted));
   }
+}
+
+function writeStatus(writer: ByteWriter, status: Status): void {
+  writer.u48(status.round);
+  writer.f64(status.promised);
+  writePosition(writer, status.last);
+  writePosition(writer, status.required);
+  writer.u8(Number(status.isVoter));
+  writer.u8(Number(status.hasLeader));
+  if (status.disk !== 'intact') writer.u8(diskTag + DISK_STATES.indexOf(status.disk));
+}
+
+function readStatus(reader: ByteReader): Status {
+  return {
+    type: 'status',
+    round: reader.u48(),
+    promised: reader.f64(),
+    last: readPosition(reader),
+    required: readPosition(reader),
+    isVoter: reader.u8() === 1,
+    hasLeader: reader.u8() === 1,
+    disk: readDiskState(reader),
+  };
+}
+
+function readDiskState(reader: ByteReader): DiskState {
+  if (reader.remaining === 0 || reader.bytes[reader.offset]! < diskTag) return 'intact';
+  return DISK_STATES[reader.u8() - diskTag] ?? 'unchecked';
 }
 
 /** Returns undefined for a type of a later release. @throws CodedError `protocol` if the message is malformed */
@@ -131,15 +168,7 @@ export function readMessage<E extends Entry>(
     case 'poll':
       return { type, round: reader.u48(), hasLostData: reader.u8() === 1 };
     case 'status':
-      return {
-        type,
-        round: reader.u48(),
-        promised: reader.f64(),
-        last: readPosition(reader),
-        required: readPosition(reader),
-        isVoter: reader.u8() === 1,
-        hasLeader: reader.u8() === 1,
-      };
+      return readStatus(reader);
     case 'campaign':
       return { type, ballot: reader.f64() };
     case 'request-vote':

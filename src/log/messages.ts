@@ -57,6 +57,16 @@ export interface Poll {
   readonly hasLostData: boolean;
 }
 
+/**
+ * What a member knows about its own disk. The index is part of the protocol.
+ * - `intact`: it has lost nothing, has lost only its last writes to a power cut, or has been rebuilt.
+ * - `unchecked`: it has not found out yet.
+ * - `lost`: it has lost data, and has not got everything back that the other members hold.
+ * - `accepted`: like `lost`, and an operator has accepted that acknowledged writes may be missing.
+ */
+export const DISK_STATES = ['intact', 'unchecked', 'lost', 'accepted'] as const;
+export type DiskState = (typeof DISK_STATES)[number];
+
 export interface Status {
   readonly type: 'status';
   readonly round: number;
@@ -68,6 +78,7 @@ export interface Status {
   readonly isVoter: boolean;
   /** True if the sender trusts the owner of `promised`, or is that owner and leads or campaigns. */
   readonly hasLeader: boolean;
+  readonly disk: DiskState;
 }
 
 /** Tells the receiver to start an election (Raft's TimeoutNow), unless it has promised more than `ballot`. */

@@ -9,6 +9,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { Entries } from './entries.ts';
+import { isLost, needsAcceptance } from './lost-disks.ts';
 import {
   type Append,
   type Appended,
@@ -16,6 +17,7 @@ import {
   type Ballot,
   ballotAfter,
   comparePositions,
+  type DiskState,
   type Entry,
   type Member,
   type Message,
@@ -40,6 +42,8 @@ export interface LogHost<E extends Entry> {
   readonly self: Member;
   /** The other members, without those that were removed from the cluster. */
   readonly peers: readonly Member[];
+  /** The number of members, with those that were removed. */
+  readonly memberCount: number;
   readonly quorum: number;
   readonly epoch: number;
   /**
@@ -47,6 +51,7 @@ export interface LogHost<E extends Entry> {
    * data. The replica still answers polls, and says in its status that it is no voter.
    */
   readonly mayVote: boolean;
+  readonly diskState: DiskState;
   /** False while the node's writes fail. The replica could store no promise, so it starts and supports no election. */
   readonly canStore?: boolean;
   /**
@@ -159,6 +164,14 @@ export class ReplicatedLog<E extends Entry> {
    */
   get isRecovering(): boolean {
     return this.role === 'recovering' || this.#required !== undefined;
+  }
+
+  /** True if this replica cannot recover, because a majority has lost its disks and no operator has accepted that (invariant 8). */
+  get awaitsAcceptance(): boolean {
+    if (!this.isRecovering) return false;
+    const { diskState, peers, memberCount } = this.#host;
+    const disks = [diskState, ...peers.flatMap((peer) => this.#statuses.get(peer)?.disk ?? [])];
+    return isLost(diskState) && needsAcceptance(disks, memberCount - 1 - peers.length, memberCount);
   }
 
   get isVoter(): boolean {
@@ -297,9 +310,7 @@ export class ReplicatedLog<E extends Entry> {
     const poll: Poll = { type: 'poll', round: this.#round, hasLostData: this.role === 'recovering' };
     for (const peer of host.peers) {
       const status = this.#statuses.get(peer);
-      // A member is polled again as long as its answer may change: it cannot vote yet, trusts a leader, or is catching up.
-      if (!status?.isVoter || status.hasLeader || comparePositions(status.last, status.required) < 0)
-        host.send(peer, poll, false);
+      if (status === undefined || mayChange(status)) host.send(peer, poll, false);
     }
     this.#countStatuses();
   }
@@ -320,7 +331,8 @@ export class ReplicatedLog<E extends Entry> {
         : promised > 0 && this.#host.trusts(owner);
     const { last } = this.entries;
     const required = this.#required ?? last;
-    this.#host.send(to, { type: 'status', round, promised, last, required, isVoter, hasLeader }, false);
+    const disk = this.#host.diskState;
+    this.#host.send(to, { type: 'status', round, promised, last, required, isVoter, hasLeader, disk }, false);
   }
 
   #onStatus(from: Member, status: Status): void {
@@ -334,8 +346,19 @@ export class ReplicatedLog<E extends Entry> {
   }
 
   #countStatuses(): void {
-    if (this.isRecovering && this.#host.peers.every((peer) => this.#statuses.has(peer))) this.#endRecovery();
+    if (this.isRecovering && this.#mayEndRecovery) this.#endRecovery();
     if (this.role === 'pre-candidate') this.#endPreVote();
+  }
+
+  /**
+   * True if all other members have answered, and their logs can be trusted to hold what this replica has lost. After the loss of a
+   * disk, that excludes a member that has yet to check its own: its empty log would pass for one that never had those entries.
+   */
+  get #mayEndRecovery(): boolean {
+    const { diskState, peers } = this.#host;
+    const isConclusive = (status: Status | undefined): boolean =>
+      status !== undefined && !(isLost(diskState) && status.disk === 'unchecked');
+    return peers.every((peer) => isConclusive(this.#statuses.get(peer))) && !this.awaitsAcceptance;
   }
 
   /**
@@ -766,6 +789,11 @@ export class ReplicatedLog<E extends Entry> {
     if (isDue || applied < Math.min(this.commit, this.urgentUpTo)) return 'rows';
     return mayCollect ? 'nothing' : 'entries';
   }
+}
+
+/** Returns true if a member must be polled again: it cannot vote yet, trusts a leader, is catching up, or may have lost its disk. */
+function mayChange({ isVoter, hasLeader, last, required, disk }: Status): boolean {
+  return !isVoter || hasLeader || comparePositions(last, required) < 0 || disk !== 'intact';
 }
 
 function higherOf(a: Position, b: Position): Position {

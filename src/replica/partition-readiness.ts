@@ -12,6 +12,9 @@
  * Writes are accepted at every level. Levels below `full` are persisted, so a rebuild resumes after a crash.
  * After every start the node is briefly *unverified*, until it has checked with its peers
  * (`disk-loss-detector.ts`).
+ *
+ * After the loss of a disk, a partition is also *in doubt* until the node knows that no majority of its replicas has lost theirs, or
+ * an operator has accepted that (`src/node/logged/lost-majorities.ts`).
  */
 
 import { type ByteString, readU48, writeU48 } from '../base/bytes.ts';
@@ -48,6 +51,12 @@ export class PartitionReadiness {
   /** Why and since when (wall-clock milliseconds) some partitions are below `full`. */
   reason: UnreadyReason | undefined = undefined;
   sinceWall = 0;
+  /**
+   * Identifies the loss of this node's disk, from its detection until the node has fetched everything that its peers hold. It stays
+   * undefined if a power cut has taken only the last writes, and under the memory engine.
+   */
+  lossId: number | undefined = undefined;
+  #inDoubt: ReadonlySet<number> = new Set();
 
   /** @param partitionCount a power of two, up to 16,384 */
   constructor(partitionCount: number) {
@@ -122,6 +131,16 @@ export class PartitionReadiness {
     this.#changed();
   }
 
+  setInDoubt(partitions: ReadonlySet<number>): void {
+    if (partitions.size === this.#inDoubt.size && partitions.isSubsetOf(this.#inDoubt)) return;
+    this.#inDoubt = partitions;
+    this.#changed();
+  }
+
+  get isAnyInDoubt(): boolean {
+    return this.#inDoubt.size > 0;
+  }
+
   #set(partition: number, level: number): void {
     this.#counts[this.#levels[partition]!]!--;
     this.#levels[partition] = level;
@@ -130,7 +149,7 @@ export class PartitionReadiness {
 
   #changed(): void {
     this.changes++;
-    this.servesAllReads = this.isFull && !this.#isUnverifiedForLinearizable;
+    this.servesAllReads = this.isFull && !this.#isUnverifiedForLinearizable && !this.isAnyInDoubt;
   }
 
   /** True if every partition is at `full`. */
@@ -154,25 +173,36 @@ export class PartitionReadiness {
     );
   }
 
+  /**
+   * Returns true if a peer may conclude from a comparison that it has all of this replica's acknowledged writes. It could otherwise
+   * complete its own rebuild from an empty disk, before either has found out that both were lost.
+   */
+  mayBeCompared(partition: number): boolean {
+    return this.isChecked(partition) && !this.#inDoubt.has(partition);
+  }
+
   /** Returns true if this replica holds every write that it acknowledged for the partition. */
   isAuthoritativeFor(partition: number): boolean {
-    return !this.#isUnverified && this.#levels[partition] === READY_FULL;
+    return !this.#isUnverified && this.#levels[partition] === READY_FULL && !this.#inDoubt.has(partition);
   }
 
   /** Returns true if this replica may serve a read of the slot; `strict` means a linearizable read. */
   mayServeRead(slot: number, strict: boolean): boolean {
     if (this.servesAllReads) return true;
     if (strict ? this.#isUnverifiedForLinearizable : this.#isUnverified) return false;
-    return this.#levels[slot >> this.#shift]! >= (strict ? READY_FULL : READY_LOOSE);
+    const partition = slot >> this.#shift;
+    return strict ? this.isAuthoritativeFor(partition) : this.#levels[partition]! >= READY_LOOSE;
   }
 
   /** Returns true if this replica may list or count the slots in [`slotFrom`, `slotEnd`). */
   mayList(slotFrom: number, slotEnd: number): boolean {
     if (this.servesAllReads) return true;
     if (this.#isUnverified) return false;
-    if (this.#counts[READY_NONE] === 0) return true;
+    if (this.#counts[READY_NONE] === 0 && !this.isAnyInDoubt) return true;
     for (let partition = slotFrom >> this.#shift; partition <= (slotEnd - 1) >> this.#shift; partition++) {
-      if (this.#levels[partition]! < READY_LOOSE) return false;
+      const level = this.#levels[partition]!;
+      // A partition without other replicas has nothing to rebuild from, and so stays `full`.
+      if (level === READY_NONE || (level === READY_FULL && this.#inDoubt.has(partition))) return false;
     }
     return true;
   }

@@ -37,6 +37,7 @@ import {
 import { type ChangesApi, FeedOff } from '../../src/node/api/changes.ts';
 import type { ClusterView } from '../../src/node/api/cluster.ts';
 import { type KeyAccess, NO_SIZE_LIMIT, type SizeLimit } from '../../src/node/api/eviction.ts';
+import type { LostDisk } from '../../src/node/api/lost-majority.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import type { RebalanceStats } from '../../src/node/api/rebalance-stats.ts';
 import { NO_REBALANCING } from '../../src/node/api/rebalance-stats.ts';
@@ -205,6 +206,10 @@ export class FakeNode implements NodeApi {
     this.#answer(`topology ${request.kind}`, (error) =>
       done(error, error === undefined ? this.topology : undefined),
     );
+  }
+
+  acceptLoss(disks: readonly LostDisk[], done: PolicyDone): void {
+    this.#answer(`accept-loss ${disks.map(({ node }) => node).join()}`, (error) => done(error, undefined));
   }
 
   rebalanceStats(): RebalanceStats {

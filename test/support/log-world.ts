@@ -52,7 +52,9 @@ const isAtLeast = (a: Position, b: Position): boolean =>
 class Host implements LogHost<Entry> {
   readonly self: Member;
   readonly peers: readonly Member[];
+  readonly memberCount: number;
   readonly quorum: number;
+  readonly diskState = 'intact';
   readonly epoch = 1;
   readonly health = 0;
   readonly busyEntries = 1;
@@ -83,6 +85,7 @@ class Host implements LogHost<Entry> {
     this.#world = world;
     this.self = self;
     this.peers = Array.from({ length: size }, (_, at) => at).filter((member) => member !== self);
+    this.memberCount = size;
     this.quorum = (size >> 1) + 1;
   }
 

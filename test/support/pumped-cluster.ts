@@ -29,7 +29,7 @@ import { Node } from '../../src/node/node.ts';
 import type { Policy, PolicyPreset, PolicyRule } from '../../src/policy/policy.ts';
 import { PolicyTable, policyFor } from '../../src/policy/policy.ts';
 import type { Clock } from '../../src/ports/clock.ts';
-import type { Durability } from '../../src/ports/storage.ts';
+import type { Durability, Storage } from '../../src/ports/storage.ts';
 import type { NodeId, Transport } from '../../src/ports/transport.ts';
 import { type PlacementOptions, place } from '../../src/ring/placement.ts';
 import { slotOf } from '../../src/ring/slots.ts';
@@ -133,6 +133,8 @@ export class PumpedCluster extends PumpedNetwork {
   readonly machines: Map<NodeId, PumpedMachine> = new Map();
   /** The engine's default. With infinity, only the test completes an fsync. */
   syncIntervalMs = 1000;
+  /** Overrides what the storage of each node that restarts says about itself. */
+  storageTraits: Partial<Pick<Storage, 'durable' | 'isLossCertain'>> = {};
   readonly #members: readonly Member[];
   #boots = 0;
   readonly #options: PumpedOptions;
@@ -343,7 +345,7 @@ export class PumpedCluster extends PumpedNetwork {
     const machine = this.machines.get(id)!;
     if (topology !== undefined) machine.topology = topology;
     machine.storage = new ManualStorage(true, machine.storage.entries);
-    machine.storage.loss = loss;
+    Object.assign(machine.storage, { loss }, this.storageTraits);
     this.#start(id);
     this.pump();
     machine.storage.automatic = this.#options.storageAutomatic ?? true;

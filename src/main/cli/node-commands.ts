@@ -26,6 +26,7 @@ export function nodeCommand(): Command {
     .addCommand(leaveCommand())
     .addCommand(removeCommand())
     .addCommand(replaceCommand())
+    .addCommand(acceptLossCommand())
     .addCommand(weightCommand())
     .addCommand(drainCommand())
     .addCommand(maintenanceCommand())
@@ -213,6 +214,19 @@ function replaceCommand(): Command {
       if (!skipsConfirmation(options) && !(await isConfirmed(removeWarning, `Is ${id} permanently gone`)))
         return;
       await change({ kind: 'replace', id, member }, options);
+    });
+}
+
+function acceptLossCommand(): Command {
+  return baseCommand('accept-loss', 'serve again after most replicas of some keys have lost their disks')
+    .option('--yes', 'do not ask for confirmation')
+    .action(async (options: ParsedOptions) => {
+      const { runNodeAcceptLoss } = await import('./node-accept-loss.ts');
+      process.exitCode = await runNodeAcceptLoss({
+        ...seedOptionsOf(options),
+        yes: options.yes === true,
+        json: options.json === true,
+      });
     });
 }
 

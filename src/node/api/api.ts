@@ -26,6 +26,7 @@ import type { ClusterView } from './cluster.ts';
 import type { ConnectionOrder } from './connection-order.ts';
 import type { KeyAccess, SizeLimit } from './eviction.ts';
 import type { KeyWait } from './key-wait.ts';
+import type { LostDisk } from './lost-majority.ts';
 import type { PubSubApi } from './pubsub.ts';
 import type { ReadBarrier } from './read-barrier.ts';
 import type { RebalanceStats } from './rebalance-stats.ts';
@@ -716,6 +717,11 @@ export interface NodeApi extends KeysApi {
    * show its progress.
    */
   changeTopology(request: TopologyRequest, done: TopologyDone): void;
+  /**
+   * Accepts that the writes which only these disks held are lost, so that their groups serve again, and begins a new generation of the
+   * change feed. Repeating it changes nothing. @param disks from `NodeStatus.lostMajority`
+   */
+  acceptLoss(disks: readonly LostDisk[], done: PolicyDone): void;
   /** What will become of the members that are down. Undefined if none is, or replacement is turned off. */
   readonly replacement: ReplacementStatus | undefined;
   /** Returns this node's rebalancing progress. */

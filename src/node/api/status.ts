@@ -16,6 +16,7 @@ import type { ChangeKind } from '../../topology/topology.ts';
 import type { ClusterView } from './cluster.ts';
 import type { FullReason, SizeLimit } from './eviction.ts';
 import type { LeaderChange, LeaderChangeReason } from './leader-changes.ts';
+import type { LostMajority } from './lost-majority.ts';
 import type { ReplacedStatus, ReplacementStatus } from './replacement.ts';
 
 /**
@@ -30,6 +31,7 @@ export type ReasonCode =
   | 'storage-failed'
   | 'storage-full'
   | 'storage-stalled'
+  | 'majority-lost'
   | 'quorum-lost'
   | 'quorum-on-stand-ins'
   | 'copies-few'
@@ -71,6 +73,7 @@ export type ReasonCode =
 export const REFUSAL_CODES: readonly ReasonCode[] = [
   'storage-failed',
   'storage-full',
+  'majority-lost',
   'quorum-lost',
   'clock-doubted',
   'clock-set-back',
@@ -499,6 +502,8 @@ export interface LogsStatus {
   readonly leaderChanges?: Readonly<Record<LeaderChangeReason, number>>;
   /** Omitted if none are remembered. */
   readonly withoutMajority?: WithoutMajorityStatus;
+  /** The groups of the whole cluster that wait for an operator to accept a loss. Omitted if there are none. */
+  readonly lostMajority?: LostMajority;
 }
 
 /** A snapshot of a node and its view of the cluster. */

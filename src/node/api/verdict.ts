@@ -8,6 +8,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import { machineCountOf } from '../../ring/machines.ts';
 import { VECTOR_ENTRIES_MAX } from '../../rows/causal-context.ts';
 import type { ClusterView } from './cluster.ts';
+import { describeLost, describeShare, type LostMajority } from './lost-majority.ts';
 import type { ChangeStatus, MemberStatus, NodeStatus, ReasonCode, StatusReason, Verdict } from './status.ts';
 
 /** A reachable member's replication lag above this is reported. Milliseconds. */
@@ -59,7 +60,8 @@ export function reasonsOf(findings: Findings, context: VerdictContext): readonly
   if (context.clockSkewed) reasons.push(clockReason(findings.node));
   else if (context.clockSetBackMs) reasons.push(setBackReason(findings.node, context.clockSetBackMs));
   if (context.isOverloaded === true) reasons.push(overloadReason(findings.node));
-  quorumReason(findings, reasons);
+  if (findings.lostMajority === undefined) quorumReason(findings, reasons);
+  else reasons.unshift(lostMajorityReason(findings, findings.lostMajority));
   for (const member of findings.members) memberReason(findings, member, reasons);
   for (const member of findings.members) delayReasons(findings, member, reasons);
   changeReasons(findings, reasons);
@@ -244,13 +246,28 @@ function overloadReason(node: NodeId): StatusReason {
   ]);
 }
 
+function lostMajorityReason(
+  { partitions: { count } }: Findings,
+  { groups, partitions }: LostMajority,
+): StatusReason {
+  return reason('critical', 'majority-lost', '', [
+    `${describeLost(groups)}: most replicas of ${describeShare(partitions, count)}`,
+    'acknowledged writes may be missing, so requests for those keys are refused, and so are listings, backups and the change feed',
+    'keep the data directories of the other nodes; run "dure node accept-loss" to continue with the remaining data',
+  ]);
+}
+
+/** Returns true if a member's rebuild cannot finish until an operator has accepted the loss, which has a reason of its own. */
+function awaitsAcceptance({ lostMajority }: Findings, id: NodeId): boolean {
+  return lostMajority?.groups.some(({ lost }) => lost.includes(id)) === true;
+}
+
 function quorumReason({ partitions, past }: Findings, reasons: StatusReason[]): void {
   const { count, withoutQuorum, onStandIns: onFallbacks } = partitions;
   const notReady = past !== undefined && !past.whole ? ' and up to date' : '';
   const short = withoutQuorum > 0 ? withoutQuorum : onFallbacks;
   if (short === 0) return;
-  const share = Math.max(1, Math.round((short / count) * 100));
-  const affected = `${short} of ${count} partitions (${share} % of the keys)`;
+  const affected = describeShare(short, count);
   const action = 'start the nodes that are down, or fix the network between the nodes';
   reasons.push(
     withoutQuorum > 0
@@ -291,7 +308,7 @@ function replicaCountReason({ members, replicas }: Findings, reasons: StatusReas
 function memberReason(findings: Findings, member: MemberStatus, reasons: StatusReason[]): void {
   const { id, status, reachable, seenThrough, silenceMs } = member;
   if (id === findings.node) return;
-  if (member.rebuildingMs > 0 && status !== 'down' && status !== 'left') {
+  if (member.rebuildingMs > 0 && status !== 'down' && status !== 'left' && !awaitsAcceptance(findings, id)) {
     reasons.push(rebuildingReason(findings, member));
   }
   if (status === 'down' || status === 'left') {
@@ -485,7 +502,7 @@ function lagReasons({ node, members }: Findings, reasons: StatusReason[]): void 
 
 function localRebuildReason(findings: Findings, reasons: StatusReason[]): void {
   const { node, past } = findings;
-  if (past === undefined || past.whole) return;
+  if (past === undefined || past.whole || awaitsAcceptance(findings, node)) return;
   const { state, vouched, vouchedLoosely, partitions } = past;
   if (state === 'asking') {
     reasons.push(

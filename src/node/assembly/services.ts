@@ -221,7 +221,13 @@ export class Services {
     clusterLane.collections.onFieldsExpired = (head, areLast) => this.events.fieldsExpired(head, areLast);
 
     this.rowRepairer = new RowRepairer(recovery, policies);
-    this.repair = new RepairHandler({ context: contextWith({ throttle }), storage, forest, random, damaged });
+    this.repair = new RepairHandler({
+      context: contextWith({ throttle, readiness }),
+      storage,
+      forest,
+      random,
+      damaged,
+    });
     const rebuild = new Rebuild(recovery, this.#rebuildSource());
     this.diskLoss = new DiskLossDetector(recovery, random, storage, rebuild, {
       onLoss: (isOnlyTail) => {
@@ -230,8 +236,9 @@ export class Services {
       },
       onAllLost: () => {
         this.agreement.votes.markLost();
-        groups.members.markIncomplete();
+        groups.members.lostData(false);
       },
+      isAnyLogRecovering: () => groups.members.isAnyRecovering,
     });
     this.hints = new HintHandler(
       contextWith({ hints, peerRecords, inFlight, throttle, clusterLane, groups }),

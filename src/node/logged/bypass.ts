@@ -39,6 +39,7 @@ export class Bypass implements Loans {
   mayRead(lane: LoggedLane, key: ByteString, policy: Policy, { order }: RequestOptions): boolean {
     const { r, strict } = policy;
     if (lane.n > 1 && (r > 1 || strict)) return false;
+    if (lane.node.readiness.isAnyInDoubt && strict) return false;
     // The read must not overtake the requests that its connection has in the log.
     if ((order?.requests ?? 0) > 0) return false;
     if (isHomeElsewhere(lane, key, policy)) return false;
@@ -78,7 +79,10 @@ export class Bypass implements Loans {
    */
   get mayWrite(): boolean {
     const router = this.#router;
-    return router.count === 0 && this.#environment.context.topology.members.length === 1 && !router.hasParked;
+    const { topology, readiness } = this.#environment.context;
+    return (
+      router.count === 0 && topology.members.length === 1 && !router.hasParked && !readiness.isAnyInDoubt
+    );
   }
 
   /**

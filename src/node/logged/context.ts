@@ -19,7 +19,7 @@ export interface GroupsContext extends TimestampContext, InEpoch {
   readonly interSiteRoundTripMs: number;
   /** It may change at run time. */
   readonly crossSlot: CrossSlotMode;
-  readonly policies: Pick<Policies, 'defaultPolicy' | 'feed' | 'isInFeed'>;
+  readonly policies: Pick<Policies, 'defaultPolicy' | 'feed' | 'isInFeed' | 'metadata'>;
   readonly storedFeed: StoredFeed;
   readonly readiness: PartitionReadiness;
   readonly peerRecords: PeerRecords;

@@ -201,6 +201,10 @@ export interface Environment {
   control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void;
   /** Returns what a member, which may be this node, has last reported about its replica. */
   inabilityOf(node: NodeId, group: Group): Inability | undefined;
+  /** See `LeaderDirectory.isRefusing`. */
+  isRefusing(group: Group): boolean;
+  /** See `LostMajorities.refusal`. */
+  refusalOf(group: Group): CodedError | undefined;
   /** Anti-entropy; see `RepairHandler.compare`. */
   compare(partition: number, peer: NodeId, done: (error: CodedError | undefined) => void): void;
 }

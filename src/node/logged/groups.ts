@@ -16,6 +16,7 @@ import { EpochProgress } from './epoch-progress.ts';
 import { GroupMember } from './group-member.ts';
 import { GroupLayout } from './layout.ts';
 import { LeaderDirectory } from './leader-directory.ts';
+import { LostMajorities } from './lost-majorities.ts';
 import { Members } from './members.ts';
 import { Messenger } from './messenger.ts';
 import { FallbackRecord } from './origin/fallback-record.ts';
@@ -45,6 +46,7 @@ export class Groups implements FamilyHandler {
   /** Takes the requests of this node's clients to their leaders. */
   readonly router: Router;
   readonly directory: LeaderDirectory;
+  readonly lostMajorities: LostMajorities;
   readonly bypass: Bypass;
   readonly unapplied: UnappliedWrites;
   readonly epochs: EpochProgress;
@@ -79,15 +81,18 @@ export class Groups implements FamilyHandler {
       replicaOf: ({ id }) => this.members.get(id)?.replica,
       control: (group, control, done, options) => this.router.control(group, control, done, options),
       inabilityOf: (node, group) => this.directory.inabilityOf(node, group),
+      isRefusing: (group) => this.directory.isRefusing(group),
+      refusalOf: (group) => this.lostMajorities.refusal('fail', group),
     };
     this.environment = environment;
     this.members = new Members(environment);
     this.router = new Router(environment, ({ id }) => this.members.get(id)?.replica);
     this.directory = new LeaderDirectory(environment, this.members);
+    this.lostMajorities = new LostMajorities(environment, this.directory);
     this.bypass = new Bypass(environment, this.members, this.router);
     this.unapplied = new UnappliedWrites(environment, this.members);
     this.epochs = new EpochProgress(environment, this.members, this.router);
-    this.report = new LogReport(environment, this.members, this.directory);
+    this.report = new LogReport(environment, this.members, this.directory, this.lostMajorities);
   }
 
   get layout(): GroupLayout {
@@ -175,7 +180,9 @@ export class Groups implements FamilyHandler {
     this.#slowTickAt = now + slowTickMs;
     environment.elections.tick(now);
     environment.fallbacks.tick(now);
+    this.members.updateDoubt();
     this.directory.update();
+    this.lostMajorities.tick();
     for (const member of this.members.values()) {
       member.tick(now);
       if (member.leader !== undefined) continue;

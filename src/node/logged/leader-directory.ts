@@ -8,12 +8,14 @@
  */
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { isLost } from '../../log/lost-disks.ts';
 import { type Ballot, ownerOf } from '../../log/messages.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { Table } from '../../ring/table.ts';
 import type { LaneScope } from '../../wire/messages.ts';
 import type { Routes } from '../api/api.ts';
 import { type LeaderChange, numberOfReason, reasonOfNumber } from '../api/leader-changes.ts';
+import type { LostDisk } from '../api/lost-majority.ts';
 import type { Link } from '../cluster/peers/link.ts';
 import type { Environment, Inability } from './environment.ts';
 import type { Group } from './layout.ts';
@@ -29,6 +31,9 @@ type Conditions = ReadonlyMap<number, number>;
 const catchingUp = 1;
 const lostData = 2;
 const storageFull = 4;
+/** See `DiskState` and `ReplicatedLog.awaitsAcceptance`. */
+const lostDisk = 8;
+const awaitsAcceptance = 16;
 
 /** By group id: the last election that a node has won, even if it no longer leads. */
 type Wins = ReadonlyMap<number, LeaderChange>;
@@ -45,6 +50,8 @@ export class LeaderDirectory {
   readonly #conditions: Map<NodeId, Conditions> = new Map();
   #ownConditions: Conditions = new Map();
   readonly #wins: Map<NodeId, Wins> = new Map();
+  /** The `PartitionReadiness.lossId` of each node that has reported one. */
+  readonly #lossIds: Map<NodeId, number | undefined> = new Map();
   #cached: { readonly table: Table; readonly routes: Routes } | undefined = undefined;
 
   constructor(environment: Environment, members: Members) {
@@ -61,13 +68,18 @@ export class LeaderDirectory {
       const condition =
         (replica.isCatchingUp ? catchingUp : 0) |
         (replica.log.isRecovering || !replica.log.isVoter ? lostData : 0) |
-        (replica.canStore ? 0 : storageFull);
+        (replica.canStore ? 0 : storageFull) |
+        (isLost(replica.diskState) ? lostDisk : 0) |
+        (replica.log.awaitsAcceptance ? awaitsAcceptance : 0);
       if (condition !== 0) conditions.set(replica.group.id, condition);
       if (leader !== undefined) own.set(replica.group.id, replica.log.promised);
       else if (!replica.isComplete) own.set(replica.group.id, incomplete);
     }
     this.leaderships = leaderships;
-    if (areEqual(own, this.#own) && areEqual(conditions, this.#ownConditions)) return;
+    const { lossId } = context.readiness;
+    const isSameLoss = lossId === this.#lossIds.get(context.self);
+    if (areEqual(own, this.#own) && areEqual(conditions, this.#ownConditions) && isSameLoss) return;
+    this.#lossIds.set(context.self, lossId);
     this.#own = own;
     this.#ownConditions = conditions;
     this.#conditions.set(context.self, conditions);
@@ -92,7 +104,10 @@ export class LeaderDirectory {
         writer.u48(id);
         writer.u8(condition);
       }
-      writeWins(writer, this.#wins.get(this.#environment.context.self) ?? new Map());
+      const { self } = this.#environment.context;
+      writeWins(writer, this.#wins.get(self) ?? new Map());
+      const lossId = this.#lossIds.get(self);
+      if (lossId !== undefined) writer.u48(lossId);
     });
   }
 
@@ -104,6 +119,7 @@ export class LeaderDirectory {
     this.#roles.set(from, roles);
     this.#conditions.set(from, conditions);
     this.#wins.set(from, readWins(reader, from));
+    this.#lossIds.set(from, reader.remaining > 0 ? reader.u48() : undefined);
     this.invalidate();
   }
 
@@ -122,6 +138,26 @@ export class LeaderDirectory {
     const condition = this.#conditions.get(node)?.get(id) ?? 0;
     if ((condition & storageFull) !== 0) return 'storage-full';
     return (condition & lostData) === 0 ? undefined : 'lost-data';
+  }
+
+  /** Returns the loss from which a member's replica has not recovered, if it has reported one. */
+  lostDiskOf(node: NodeId, group: Group): LostDisk | undefined {
+    const id = this.#lossIds.get(node);
+    const isReported = ((this.#conditions.get(node)?.get(group.id) ?? 0) & lostDisk) !== 0;
+    return isReported && id !== undefined ? { node, id } : undefined;
+  }
+
+  /** Returns true if a live member has reported that the group waits for an operator to accept the loss of its majority. */
+  isRefusing({ id, candidates }: Group): boolean {
+    const { links } = this.#environment.context;
+    return candidates.some(
+      (node) => ((this.#conditions.get(node)?.get(id) ?? 0) & awaitsAcceptance) !== 0 && links.isLive(node),
+    );
+  }
+
+  /** True if a member has reported a lost disk. Otherwise no group refuses. */
+  get isAnyDiskLost(): boolean {
+    return this.#lossIds.values().some((id) => id !== undefined);
   }
 
   /** Returns true if a member has reported that one of its replicas cannot store. */

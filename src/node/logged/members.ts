@@ -1,5 +1,6 @@
 /** This node's members of groups. They are loaded at startup, added and retired with each epoch, and told of a loss of data. */
 
+import { isLost } from '../../log/lost-disks.ts';
 import type { Lane } from '../cluster/sites/lane.ts';
 import type { Environment } from './environment.ts';
 import { GroupMember } from './group-member.ts';
@@ -53,6 +54,7 @@ export class Members {
       if (replica.storedGeneration !== identity.opened.generation || replica.wasDamaged || isMissing)
         replica.lostData(false);
     }
+    this.updateDoubt();
     this.#deleteUnusedRecords();
     this.scheduleAll();
   }
@@ -63,8 +65,26 @@ export class Members {
     // again, so the replica must compare all its rows, as after any other loss.
     const { phase } = this.#environment.context.topology;
     for (const replica of this.replicas) replica.lostData(isOnlyTail && phase === 'steady');
+    this.updateDoubt();
     this.#deleteUnusedRecords();
     this.scheduleAll();
+  }
+
+  get isAnyRecovering(): boolean {
+    return this.replicas.some(({ log }) => log.isRecovering);
+  }
+
+  /**
+   * Tells `PartitionReadiness` which partitions are in doubt: those whose replica has lost its disk, and is still polling the other
+   * members. Call it at once when a recovery begins, and periodically.
+   */
+  updateDoubt(): void {
+    const { readiness } = this.#environment.context;
+    if (readiness.lossId === undefined && !readiness.isAnyInDoubt) return;
+    const inDoubt = this.replicas.filter(
+      ({ log, diskState }) => log.role === 'recovering' && isLost(diskState),
+    );
+    readiness.setInDoubt(new Set(inDoubt.flatMap(({ group }) => [...group.partitions])));
   }
 
   /** Marks all replicas incomplete. The marks are stored with the open write batch. */
@@ -85,6 +105,7 @@ export class Members {
     }
     const isAnyRetired = this.#byGroupId.size < size;
     if (this.#isLoaded) this.#addMissing(true);
+    this.updateDoubt();
     if (isAnyRetired) this.#deleteUnusedRecords();
   }
 

@@ -6,6 +6,7 @@ import type { FollowerStatus, GroupStatus, LogsStatus } from '../api/status.ts';
 import { type Environment, mayCommit } from './environment.ts';
 import type { GroupMember } from './group-member.ts';
 import type { LeaderDirectory } from './leader-directory.ts';
+import type { LostMajorities } from './lost-majorities.ts';
 import type { Members } from './members.ts';
 import type { GroupReplica } from './replica/group-replica.ts';
 
@@ -16,8 +17,15 @@ export class LogReport {
   readonly #environment: Environment;
   readonly #members: Members;
   readonly #directory: LeaderDirectory;
+  readonly #lostMajorities: LostMajorities;
 
-  constructor(environment: Environment, members: Members, directory: LeaderDirectory) {
+  constructor(
+    environment: Environment,
+    members: Members,
+    directory: LeaderDirectory,
+    lostMajorities: LostMajorities,
+  ) {
+    this.#lostMajorities = lostMajorities;
     this.#environment = environment;
     this.#members = members;
     this.#directory = directory;
@@ -27,9 +35,11 @@ export class LogReport {
     const { context, fallbacks, elections } = this.#environment;
     const wall = context.wall();
     const withoutMajority = fallbacks.status();
+    const lostMajority = this.#lostMajorities.status();
     return {
       groups: [...this.#members.values()].map((member) => groupStatusOf(member, this.#directory, wall)),
       leaderChanges: { ...elections.counts },
+      ...(lostMajority === undefined ? {} : { lostMajority }),
       ...(withoutMajority === undefined ? {} : { withoutMajority }),
     };
   }

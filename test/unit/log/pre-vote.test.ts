@@ -20,6 +20,7 @@ describe('a pre-vote', () => {
       quorum: 3,
       epoch: 1,
       mayVote: true,
+      diskState: 'intact',
       retryMs,
       isLive: () => true,
       isSlow: (member: Member) => member === slow,
@@ -31,7 +32,7 @@ describe('a pre-vote', () => {
       const poll = sent.find(([to]) => to === from)?.[1];
       assert.ok(poll?.type === 'poll', `member ${from} is asked`);
       const status = { round: poll.round, promised, last: start, required: start, isVoter: true, hasLeader };
-      log.step(from, { type: 'status', ...status });
+      log.step(from, { type: 'status', disk: 'intact', ...status });
     };
 
     log.elect();

@@ -52,6 +52,10 @@ export function encodeFeedSetting(setting: FeedSetting): Uint8Array {
   return utf8Bytes(JSON.stringify(setting));
 }
 
+export function nextGeneration(setting: FeedSetting): FeedSetting {
+  return { ...setting, generation: setting.generation + 1, isSettled: false };
+}
+
 /** @param key as it is stored, with its database */
 export function isCovered(
   { isOn, prefixes }: Pick<FeedSetting, 'isOn' | 'prefixes'>,

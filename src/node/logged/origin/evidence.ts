@@ -32,7 +32,7 @@ export type GroupEvidence = Pick<Evidence, 'reachesEnough' | 'areTooManyDown'> &
  * A replica that may have lost data votes only once it has heard from all members, so it counts as down while one is absent. A
  * replica with a full disk counts as down only for reads, which must stay available although the group can commit no entry. Either
  * counts only once the search for a leader has lasted `noLeaderPeriods`; a full disk also once a leader has returned the read as
- * `unavailable`.
+ * `unavailable`. A replica that has lost data also counts as down, and at once, while its group waits for an operator to accept the loss.
  */
 export function evidenceOf(
   environment: Environment,
@@ -45,8 +45,9 @@ export function evidenceOf(
   const needed = request.quorumIn(group);
   const hasNoLeader = search.searchedMs(now) >= noLeaderPeriods * limits.silenceMaxMs;
   const countsFull = request.operation.isReadOnly && (hasNoLeader || request.returnReason === 'unavailable');
+  const isRefusing = environment.isRefusing(group);
   const areEnoughWithout = (isAbsent: (id: NodeId) => boolean): boolean => {
-    const countsLost = hasNoLeader && group.candidates.some(isAbsent);
+    const countsLost = isRefusing || (hasNoLeader && group.candidates.some(isAbsent));
     const isUnable = (id: NodeId): boolean => {
       const inability = countsLost || countsFull ? environment.inabilityOf(id, group) : undefined;
       return inability === 'lost-data' ? countsLost : inability === 'storage-full' && countsFull;

@@ -216,7 +216,8 @@ export class Outages {
       else if (request.phase === 'waiting') this.#table.retry(request);
     } else if (inFlight.closed || currentGroup === undefined)
       request.finish(deadlineError(lane.node, request.verb, 'fail'));
-    else if (!hasLiveQuorum) request.finish(noMajorityError(request, currentGroup));
+    else if (!hasLiveQuorum || this.#environment.isRefusing(currentGroup))
+      request.finish(noMajorityError(request, currentGroup));
     else if (request.refusal?.code === 'clock-offset') request.finish(request.refusal);
     else request.finish(deadlineError(lane.node, request.verb, 'fail'));
   }
@@ -225,11 +226,12 @@ export class Outages {
 /** Counts and returns the error of a request that fails for lack of members. @param group the group without a majority */
 export function noMajorityError(request: LogRequest, group: Group | undefined): CodedError {
   const { lane } = request;
+  const refusal = group && request.table.environment.refusalOf(group);
   const live = group === undefined ? 0 : liveCountOf(lane.node, group);
   const needed = group === undefined ? 0 : request.quorumIn(group);
-  if (live < needed) return quorumError(lane, request.verb, live, needed, 'fail');
+  if (refusal === undefined && live < needed) return quorumError(lane, request.verb, live, needed, 'fail');
   lane.node.counters.failuresQuorum++;
-  return errorNoLeader;
+  return refusal ?? errorNoLeader;
 }
 
 /** The error gets its final outcome here, because `LogRequest.finish` would otherwise replace it with a plain `CodedError`. */

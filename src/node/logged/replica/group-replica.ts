@@ -38,12 +38,14 @@ import { type ByteReader, type ByteString, bytesOf } from '../../../base/bytes.t
 import type { CodedError } from '../../../base/errors.ts';
 import { readMessage, writeMessage } from '../../../log/codec.ts';
 import { Entries } from '../../../log/entries.ts';
-import type { Append, Member, Message, Position } from '../../../log/messages.ts';
+import type { Append, DiskState, Member, Message, Position } from '../../../log/messages.ts';
 import { POSITION_NONE } from '../../../log/messages.ts';
 import { type LogHost, ReplicatedLog } from '../../../log/replicated-log.ts';
+import { READY_FULL } from '../../../replica/partition-readiness.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { observeTime } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/link.ts';
+import { isAccepted } from '../../cluster/state/accepted-losses.ts';
 import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { GroupsContext } from '../context.ts';
 import { type Environment, isSlowIn, liveCountOf, roundTripMsOf } from '../environment.ts';
@@ -117,8 +119,8 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   #completion: Completion | undefined = undefined;
   /** True if the last entries from a leader were too far ahead of this node's clock. */
   #rejectsTime = false;
-  /** True if the check for lost data has passed for all partitions of the group. It is cached until `readiness.changes` moves. */
-  #mayVote = false;
+  /** Caches `#isChecked` until `readiness.changes` moves. */
+  #wasChecked = false;
   #readinessChanges = -1;
   #retentionAt = 0;
 
@@ -241,12 +243,13 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
 
   /**
    * True while the replica lacks committed rows that it can get from live members, or has not found out whether it does. A
-   * replica that refuses entries or is being rebuilt does not count: the node reports those conditions separately.
+   * replica that refuses entries, is being rebuilt or waits for an operator does not count: the node reports those conditions separately.
    */
   get isCatchingUp(): boolean {
     const context = this.#context;
     const isFetching = this.#completion?.isFetched === false && context.readiness.isFull;
     if (!isFetching && !this.lag.isLagging(context.now())) return false;
+    if (this.#environment.isRefusing(this.group)) return false;
     return this.peers.length > 0 && this.#hasLiveMajority && this.canStore && !this.#rejectsTime;
   }
 
@@ -306,6 +309,10 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
 
   // The members of `LogHost`.
 
+  get memberCount(): number {
+    return this.group.members.length;
+  }
+
   get quorum(): number {
     return this.group.quorum;
   }
@@ -327,12 +334,34 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   }
 
   get mayVote(): boolean {
+    return this.#isChecked && !this.#environment.isSuspended;
+  }
+
+  /** A group within one site never counts its lost disks. Its writes have a weaker policy, and the other sites hold copies of them. */
+  get diskState(): DiskState {
+    const { readiness, policies, self } = this.#context;
+    const { lossId } = readiness;
+    const { isInClusterLane, partitions } = this.group;
+    if (!isInClusterLane) return 'intact';
+    if (lossId !== undefined) {
+      const isRebuilt = partitions.values().every((partition) => readiness.level(partition) === READY_FULL);
+      if (!isRebuilt || this.log.isRecovering)
+        return isAccepted(policies.metadata, { node: self, id: lossId }) ? 'accepted' : 'lost';
+    }
+    // Any member of the group may be the one that remembers a later state of this disk.
+    return this.#isChecked && this.peers.every((peer) => this.#linkTo(peer) !== undefined)
+      ? 'intact'
+      : 'unchecked';
+  }
+
+  /** True if the check for lost data has passed for all partitions of the group. */
+  get #isChecked(): boolean {
     const { readiness } = this.#context;
     if (this.#readinessChanges !== readiness.changes) {
       this.#readinessChanges = readiness.changes;
-      this.#mayVote = [...this.group.partitions].every((partition) => readiness.isChecked(partition));
+      this.#wasChecked = [...this.group.partitions].every((partition) => readiness.isChecked(partition));
     }
-    return this.#mayVote && !this.#environment.isSuspended;
+    return this.#wasChecked;
   }
 
   get canStore(): boolean {

@@ -54,6 +54,8 @@ export interface LocalRows {
   now(): number;
   /** Returns true if this node replicates the partition. It rejects requests about other partitions. */
   isReplica(partition: number): boolean;
+  /** See `PartitionReadiness.mayBeCompared`. */
+  mayBeCompared(partition: number): boolean;
   horizonOf(partition: number): number;
   /** Recomputes the stale leaves of the slots, which must be ascending, as `slotsOfNodes` returns them. */
   refresh(slots: readonly SlotRange[], scan: ScanOptions, done: StepDone): void;

@@ -137,6 +137,10 @@ export class RepairRows implements LocalRows {
     return this.#context.topology.isHolder(partition, this.#context.self);
   }
 
+  mayBeCompared(partition: number): boolean {
+    return this.#context.readiness.mayBeCompared(partition);
+  }
+
   /** Forgets a departed member. Its rows now count as received from any other node. */
   forget(peer: NodeId): void {
     this.#receivedFrom.delete(peer);

@@ -182,7 +182,8 @@ export class Responder {
     const next = (error: CodedError | undefined): void => {
       if (error === undefined && done < requested.length) {
         const { partition } = requested[done]!;
-        if (!this.#local.isReplica(partition)) answer(REPAIR_ROOTS_REPLY, REPAIR_FAILED);
+        if (!this.#local.isReplica(partition) || (header.exact && !this.#local.mayBeCompared(partition)))
+          answer(REPAIR_ROOTS_REPLY, REPAIR_FAILED);
         else {
           const slots = slotsOfNode(partitionRoot(partition, this.#local.partitionCount));
           this.#local.refresh([slots], scan, (failure) => {

@@ -20,7 +20,12 @@ import { CodedError } from '../../../base/errors.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { READY_LOOSE, READY_NONE, readinessKey } from '../../../replica/partition-readiness.ts';
+import {
+  READY_LOOSE,
+  READY_NONE,
+  readinessKey,
+  type UnreadyReason,
+} from '../../../replica/partition-readiness.ts';
 import { encodeTimestamp } from '../../../rows/row.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import {
@@ -90,12 +95,14 @@ function openedRecord({ opened }: Identity): DiskRecord {
  */
 type Phase = 'asking' | 'alone' | 'reconnected' | 'answered';
 
-/** Both are called before the write batch that records the loss is committed. */
+/** `onLoss` and `onAllLost` are called before the write batch that records the loss is committed. */
 export interface DiskLossListener {
   /** Called for every loss; see `Members.lostData`. */
   onLoss(isOnlyTail: boolean): void;
   /** Called if more than the last writes is missing. */
   onAllLost(): void;
+  /** See `DiskLossEvents`. */
+  isAnyLogRecovering(): boolean;
 }
 
 export class DiskLossDetector implements FamilyHandler {
@@ -133,6 +140,7 @@ export class DiskLossDetector implements FamilyHandler {
     this.#loss = new DiskLoss(context, random, storage, rebuild, {
       stored: (error) => this.#reserved(error),
       diskReplaced: () => listener.onAllLost(),
+      isAnyLogRecovering: () => listener.isAnyLogRecovering(),
     });
   }
 
@@ -164,9 +172,14 @@ export class DiskLossDetector implements FamilyHandler {
     const { identity, readiness, replica } = this.#context;
     const isExpectedIntact = this.#answers.load(this.#storage, openedRecord(identity));
     const isReadinessIntact = readiness.load(this.#storage);
+    const isLossIdIntact = this.#loss.load();
     if (this.#storage.loss !== undefined && this.#storage.isLossCertain !== false) return this.#storage.loss;
     const isIntact =
-      !identity.opened.isDamaged && isExpectedIntact && isReadinessIntact && replica.isMetadataIntact;
+      !identity.opened.isDamaged &&
+      isExpectedIntact &&
+      isReadinessIntact &&
+      isLossIdIntact &&
+      replica.isMetadataIntact;
     return isIntact ? this.#storage.loss : 'a metadata record of this node fails its checksum';
   }
 
@@ -178,7 +191,7 @@ export class DiskLossDetector implements FamilyHandler {
 
   /** Declares a loss. */
   #declareLoss(reason: string, isOnlyTail = false): void {
-    this.#loss.begin(reason);
+    this.#loss.begin(reason, isOnlyTail);
     this.#listener.onLoss(isOnlyTail);
     this.#resetExpected();
   }
@@ -433,8 +446,13 @@ export class DiskLossDetector implements FamilyHandler {
 
   /** For gossip: the wall time since which this node has been rebuilding, in milliseconds; otherwise 0. */
   get rebuildingSince(): number {
-    const { reason, sinceWall } = this.#context.readiness;
-    return reason === 'lost' ? sinceWall : 0;
+    return this.#unreadyReason === 'lost' ? this.#context.readiness.sinceWall : 0;
+  }
+
+  /** After the loss of a disk, the rebuild also lasts until the logs have recovered. Only then may the next disk be replaced. */
+  get #unreadyReason(): UnreadyReason | undefined {
+    const { reason, lossId } = this.#context.readiness;
+    return lossId === undefined ? reason : 'lost';
   }
 
   /** Number of members that have not answered in this run. */
@@ -448,14 +466,14 @@ export class DiskLossDetector implements FamilyHandler {
     const partitionsNone = readiness.count(READY_NONE);
     const partitionsLoose = readiness.count(READY_LOOSE);
     return {
-      state: this.#phase === 'asking' ? 'asking' : (readiness.reason ?? 'sure'),
+      state: this.#phase === 'asking' ? 'asking' : (this.#unreadyReason ?? 'sure'),
       generation: identity.generation,
       unansweredCount: this.#answers.unansweredCount,
       partitionsNone,
       partitionsLoose,
       partitionsFull: Math.max(0, partitions - partitionsNone - partitionsLoose),
       rows: this.#rebuild.rows,
-      sinceWall: readiness.reason === undefined ? 0 : readiness.sinceWall,
+      sinceWall: this.#unreadyReason === undefined ? 0 : readiness.sinceWall,
       reason: this.#loss.reason ?? '',
     };
   }

@@ -340,7 +340,10 @@ export class Rebuild {
     const others = this.#othersOf(partition);
     const levelWith = (id: NodeId): number => this.#levels.get(id)?.[partition] ?? READY_NONE;
     const isAnyCompared = others.some((id) => levelWith(id) > READY_NONE);
-    const isLiveCompared = others.every((id) => levelWith(id) > READY_NONE || !links.isLive(id));
+    // A replica that has lost its disk too may refuse comparisons until an operator has accepted the loss.
+    const isAbsent = (id: NodeId): boolean =>
+      !links.isLive(id) || (readiness.isAnyInDoubt && this.#isRebuilding(id));
+    const isLiveCompared = others.every((id) => levelWith(id) > READY_NONE || isAbsent(id));
     let level = isAnyCompared && isLiveCompared ? READY_LOOSE : READY_NONE;
     if (others.every((id) => levelWith(id) === READY_FULL)) level = READY_FULL;
     const isRaised = readiness.raise(partition, level);

@@ -13,7 +13,7 @@ import {
   type FeedOptions,
 } from '../../api/changes.ts';
 import { ANNOUNCEMENT_ENTRY } from '../../cluster/policies/announcement.ts';
-import type { FeedSetting } from '../../cluster/policies/feed-setting.ts';
+import { type FeedSetting, nextGeneration } from '../../cluster/policies/feed-setting.ts';
 import { POLICY_PREFIX_MAX } from '../../cluster/policies/policy-edits.ts';
 import type { Entries } from '../../cluster/state/cluster-state.ts';
 import { notChanged } from '../../cluster/state/state-changes.ts';
@@ -49,10 +49,6 @@ export function enabled(
 
 export function disabled(setting: FeedSetting): FeedSetting {
   return setting.isOn ? { ...nextGeneration(setting), isOn: false } : setting;
-}
-
-function nextGeneration(setting: FeedSetting): FeedSetting {
-  return { ...setting, generation: setting.generation + 1, isSettled: false };
 }
 
 export function settled(setting: FeedSetting, end: FeedPosition): FeedSetting {

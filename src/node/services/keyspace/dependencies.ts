@@ -16,6 +16,9 @@ export interface KeyspaceLane extends Lane {
     readonly policies: Policies;
   };
   readonly admission: Admission;
-  readonly groups: Pick<Groups, 'flush' | 'settleAll' | 'layout' | 'directory' | 'unapplied' | 'report'>;
+  readonly groups: Pick<
+    Groups,
+    'flush' | 'settleAll' | 'layout' | 'directory' | 'unapplied' | 'report' | 'lostMajorities'
+  >;
   readonly quorums: Pick<Quorums, 'readRow'>;
 }

@@ -41,7 +41,7 @@ export class KeyspaceRequests {
 
   /** See `NodeApi.scan`. A page may have to read all keys of a slot, which may be an entire database. */
   scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database?: number): void {
-    const refusal = this.#refusal();
+    const refusal = this.#listingRefusal(options);
     if (refusal !== undefined) {
       done(refusal, undefined);
       return;
@@ -152,7 +152,7 @@ export class KeyspaceRequests {
 
   /** See `NodeApi.count`. */
   count(slotFrom: number, slotTo: number, options: RequestOptions, done: CountDone): void {
-    const refusal = this.#refusal();
+    const refusal = this.#listingRefusal(options);
     if (refusal !== undefined) {
       done(refusal, 0);
       return;
@@ -165,6 +165,14 @@ export class KeyspaceRequests {
 
   #deadline(options: RequestOptions): number {
     return this.#lane.node.now() + (options.timeoutMs ?? this.#lane.node.limits.requestTimeoutMs);
+  }
+
+  #listingRefusal({ policy }: RequestOptions): CodedError | undefined {
+    const { node, groups } = this.#lane;
+    return (
+      this.#refusal() ??
+      (node.policies.of('', policy).strict ? groups.lostMajorities.refusal('none') : undefined)
+    );
   }
 
   #refusal(): CodedError | undefined {

@@ -16,5 +16,5 @@ export interface SnapshotsContext extends NodeContext, InEpoch {
   readonly readiness: PartitionReadiness;
   readonly inFlight: InFlightRequests;
   readonly capacity: Capacity;
-  readonly groups: Pick<Groups, 'unapplied'>;
+  readonly groups: Pick<Groups, 'unapplied' | 'lostMajorities'>;
 }

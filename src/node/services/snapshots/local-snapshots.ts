@@ -131,6 +131,8 @@ export class LocalSnapshots {
       throw new CodedError('overloaded', 'none', message);
     }
     if (replica.failure !== undefined) throw replica.failure;
+    const refusal = groups.lostMajorities.refusal('none');
+    if (refusal !== undefined) throw refusal;
     const tails = groups.unapplied.tails();
     const snapshot: OpenSnapshot = {
       storage: undefined,
@@ -180,7 +182,9 @@ export class LocalSnapshots {
       epoch,
       site: topology.siteOf(this.#context.self) ?? '',
       replicas: partitions.map((partition) => table.preferenceListOfPartition(partition)),
-      isReady: partitions.map((partition) => readiness.mayServeRead(table.firstSlotOf(partition), false)),
+      isReady: partitions
+        .map((partition) => table.firstSlotOf(partition))
+        .map((slot) => readiness.mayList(slot, slot + 1)),
       flushes: Array.from({ length: DATABASE_COUNT }, (_, database) => ({
         database,
         timestamp: replica.flushes.of(rowKeyOf(databasePrefix(database))),

@@ -1,0 +1,53 @@
+/** `POST /v1/accept-loss`: lets the groups whose majority have lost their disks serve what remains. */
+
+import type { FastifyInstance } from 'fastify';
+import { z } from 'zod';
+import type { LostDisk } from '../../node/api/lost-majority.ts';
+import { promised } from '../promised.ts';
+import type { Authenticator } from './authentication.ts';
+import { parseBody } from './body.ts';
+import { jsonBody, type Problems } from './openapi-parts.ts';
+import type { ProblemCode } from './problem.ts';
+import { validate } from './schemas.ts';
+
+export interface AcceptedLoss {
+  readonly disks: readonly LostDisk[];
+}
+
+export const ACCEPTED_LOSS: z.ZodType<AcceptedLoss> = z.strictObject({
+  disks: z
+    .array(z.strictObject({ node: z.string(), id: z.int().min(0) }))
+    .min(1)
+    .meta({ description: 'The list `lostMajority.disks` of `GET /status`.' }),
+});
+
+export const ACCEPT_LOSS_METHODS: readonly [path: string, methods: string] = ['/v1/accept-loss', 'POST'];
+
+export function addAcceptLossRoute(app: FastifyInstance, authenticator: Authenticator): void {
+  app.post('/accept-loss', async (request): Promise<AcceptedLoss> => {
+    const node = authenticator.nodeFor(request);
+    validate(z.strictObject({}), request.query, 'query');
+    const loss = parseBody(ACCEPTED_LOSS, request);
+    request.isIdempotent = true;
+    await promised((done) => node.acceptLoss(loss.disks, done));
+    return loss;
+  });
+}
+
+/** Returns the OpenAPI path item. @param coordinatorErrors errors of routes that involve other nodes */
+export function acceptLossPath(problems: Problems, coordinatorErrors: readonly ProblemCode[]): object {
+  return {
+    post: {
+      operationId: 'acceptLoss',
+      summary: 'Accept the loss of most replicas of some keys',
+      description:
+        'The keys are served again from the remaining replicas, without the writes that only the lost disks held. The change feed ' +
+        'begins a new generation. Repeating the request changes nothing.',
+      requestBody: { required: true, content: jsonBody('AcceptedLoss') },
+      responses: {
+        200: { description: 'The cluster has agreed.', content: jsonBody('AcceptedLoss') },
+        ...problems(...coordinatorErrors, 'storage-full', 'body-too-large', 'unsupported-media-type'),
+      },
+    },
+  };
+}

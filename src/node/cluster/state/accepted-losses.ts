@@ -1,0 +1,32 @@
+/** The entry of the cluster state that names the lost disks which an operator has accepted. See docs/internals/lost-disks.md. */
+
+import { type ByteString, utf8Bytes, utf8Text } from '../../../base/bytes.ts';
+import type { EntryChanges } from '../../../wire/state-messages.ts';
+import type { LostDisk } from '../../api/lost-majority.ts';
+import { encodeFeedSetting, FEED_ENTRY, feedSettingIn, nextGeneration } from '../policies/feed-setting.ts';
+import type { Entries } from './cluster-state.ts';
+
+/** A JSON array with the latest accepted `LostDisk` of each node. */
+const entryName: ByteString = 'accepted-losses';
+
+function acceptedIn(entries: Entries): readonly LostDisk[] {
+  const entry = entries.get(entryName);
+  return entry === undefined ? [] : JSON.parse(utf8Text(entry));
+}
+
+export function isAccepted(entries: Entries, disk: LostDisk): boolean {
+  return acceptedIn(entries).some(({ node, id }) => node === disk.node && id === disk.id);
+}
+
+/**
+ * Returns the changes that accept some losses. The same decree begins a new generation of the change feed, so no group can serve
+ * again while the cursors of its readers stay valid.
+ */
+export function acceptanceOf(entries: Entries, disks: readonly LostDisk[]): EntryChanges {
+  if (disks.every((disk) => isAccepted(entries, disk))) return new Map();
+  const others = acceptedIn(entries).filter(({ node }) => !disks.some((disk) => disk.node === node));
+  const changes = new Map([[entryName, utf8Bytes(JSON.stringify([...others, ...disks]))]]);
+  const feed = feedSettingIn(entries);
+  if (feed.isOn) changes.set(FEED_ENTRY, encodeFeedSetting(nextGeneration(feed)));
+  return changes;
+}
