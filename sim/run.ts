@@ -43,11 +43,13 @@ import { hasLargeClockJumps, type PlanFault } from './faults/faults.ts';
 import { ForeignDisks } from './faults/foreign-disks.ts';
 import { GrayNemesis } from './faults/gray-nemesis.ts';
 import { Nemesis } from './faults/nemesis.ts';
+import { Operator } from './faults/operator.ts';
 import { Recovery } from './faults/recovery.ts';
 import { checkBlackout, hasBlackout } from './final-checks/blackout.ts';
 import { checkExpiryObservers, hasExpiryObservers } from './final-checks/expiry-observers.ts';
 import { checkExpiryRestart, hasExpiryRestart } from './final-checks/expiry-restart.ts';
 import { checkLaggingReplica, hasLaggingReplica } from './final-checks/lagging-replica.ts';
+import { checkLostMajority, hasLostMajority } from './final-checks/lost-majority.ts';
 import { checkOverfill } from './final-checks/overfill.ts';
 import { checkPartialOutage } from './final-checks/partial-outage.ts';
 import { SmallCacheKeys } from './final-checks/small-cache-keys.ts';
@@ -279,6 +281,7 @@ class Run {
   readonly #diskMonitor = new DiskMonitor();
   readonly #workload: Workload;
   readonly #nemesis: Nemesis;
+  readonly #operator: Operator;
   readonly #foreignDisks: ForeignDisks | undefined;
   readonly #stateMonitor: StateMonitor;
   readonly #stateChanges: StateChanges | undefined;
@@ -353,6 +356,7 @@ class Run {
         )
       : undefined;
     this.#nemesis = new Nemesis(this.#schedule, this.#trace, this.#cluster, plan, this.#foreignDisks);
+    this.#operator = new Operator(this.#schedule, this.#trace, this.#cluster, plan);
     this.#grayNemesis = plan.liveness && new GrayNemesis(this.#schedule, this.#trace, this.#cluster, plan);
     this.#churn = new Churn(
       this.#schedule,
@@ -425,6 +429,7 @@ class Run {
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
     this.#watchBounds();
+    this.#operator.watch();
     const lastMs = Math.max(
       largeValuesMs,
       largeStringsMs,
@@ -564,7 +569,7 @@ class Run {
     };
     const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings, ...evictionFindings];
     findings.push(...(this.#connections?.check(record) ?? []), ...feedFindings);
-    findings.push(...stressFindings, ...this.#indexFindings, ...this.#lastPhase());
+    findings.push(...stressFindings, ...this.#indexFindings, ...this.#lastPhase(), ...this.#operator.check());
     findings.push(...stateFindings, ...this.#stateMonitor.check(), ...(this.#foreignDisks?.check() ?? []));
     findings.push(...checkFallbacks({ fallbacks: fallbacks.slice(record.fallbacks.length) }));
     return {
@@ -610,6 +615,8 @@ class Run {
       findings.push(...checkPartialOutage(this.#client, this.#plan, this.#coverage));
     else if (this.#smallKeys !== undefined) findings.push(...this.#eviction!.checkCounters(this.#client));
     else if (hasBlackout(this.#plan)) findings.push(...checkBlackout(this.#client, this.#plan));
+    else if (hasLostMajority(this.#plan))
+      findings.push(...checkLostMajority(this.#client, this.#operator, this.#plan));
     else if (hasLaggingReplica(this.#plan)) findings.push(...checkLaggingReplica(this.#client, this.#plan));
     if (this.#eviction !== undefined && !this.#plan.hasPartialOutage && !hasBlackout(this.#plan))
       findings.push(...checkOverfill(this.#client, this.#plan));

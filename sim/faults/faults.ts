@@ -5,7 +5,7 @@
  * other would prove nothing.
  *
  * Fewer than W machines of a run may lose data, through a wiped or restored disk or a power loss. Every
- * acknowledged write therefore survives on another disk.
+ * acknowledged write therefore survives on another disk. If they are a majority of a group nevertheless, `operator.ts` accepts the loss.
  */
 
 import type { Prng } from '../../src/base/prng.ts';

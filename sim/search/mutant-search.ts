@@ -11,6 +11,7 @@ import { hasLargeClockJumps } from '../faults/faults.ts';
 import { hasExpiryObservers } from '../final-checks/expiry-observers.ts';
 import { hasExpiryRestart } from '../final-checks/expiry-restart.ts';
 import { hasLaggingReplica } from '../final-checks/lagging-replica.ts';
+import { hasLostMajority } from '../final-checks/lost-majority.ts';
 import { loadMutant, mutantNamed } from '../mutants/load.ts';
 import { UNDECIDED } from '../oracles/linearizability/checker.ts';
 import type { Finding } from '../oracles/oracle.ts';
@@ -50,6 +51,17 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
   },
   { mutant: 'expiry-dropped-by-timer', oracle: 'events', mayDetect: hasExpiryRestart },
   { mutant: 'count-at-first-replica', oracle: 'listing', mayDetect: hasLaggingReplica },
+  { mutant: 'lost-majority-serves', oracle: 'loss', mayDetect: hasLostMajority },
+  {
+    mutant: 'lost-minority-refuses',
+    oracle: 'loss',
+    mayDetect: ({ faults }) => faults.some(({ kind }) => kind === 'wipe'),
+  },
+  {
+    mutant: 'cursor-outlives-loss',
+    oracle: 'loss',
+    mayDetect: (plan) => hasLostMajority(plan) && plan.changes !== undefined,
+  },
   { mutant: 'expired-collection-stays-cached', oracle: 'expiry', mayDetect: hasExpiryObservers },
   { mutant: 'expired-fields-stay', oracle: 'expiry', mayDetect: hasExpiryObservers },
   { mutant: 'overwritten-parts-stay', oracle: 'expiry', mayDetect: hasExpiryObservers },
