@@ -58,8 +58,8 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/partition-readiness.ts',
-        original: 'this.servesAllReads = this.isFull && !this.#isUnverifiedForLinearizable;',
-        mutated: 'this.servesAllReads = true;',
+        original: 'this.isFull && !this.#isUnverifiedForLinearizable && !this.isAnyInDoubt;',
+        mutated: 'true;',
       },
     ],
   },

@@ -15,6 +15,8 @@ import type { Environment } from './environment.ts';
 import type { Group } from './layout.ts';
 import type { LeaderDirectory } from './leader-directory.ts';
 
+type ChangeState = (update: MetadataUpdate, done: PolicyDone) => void;
+
 export class LostMajorities {
   readonly #environment: Environment;
   readonly #directory: LeaderDirectory;
@@ -69,11 +71,7 @@ export class LostMajorities {
   }
 
   /** See `NodeApi.acceptLoss`. */
-  accept(
-    disks: readonly LostDisk[],
-    changeState: (update: MetadataUpdate, done: PolicyDone) => void,
-    done: PolicyDone,
-  ): void {
+  accept(disks: readonly LostDisk[], changeState: ChangeState, done: PolicyDone): void {
     const { policies, log } = this.#environment.context;
     const awaited = this.status()?.disks ?? [];
     const isKnown = (disk: LostDisk): boolean =>
@@ -95,6 +93,19 @@ export class LostMajorities {
         done(error, change);
       },
     );
+  }
+
+  /** See `Node.acceptOwnLoss`. */
+  acceptOwn(changeState: ChangeState, done: () => void): void {
+    const { context, layout } = this.#environment;
+    // The report of the replicas would otherwise wait for the next tick.
+    this.#directory.update();
+    const isSole = ({ members }: Group): boolean => members.length === 1;
+    const [disk] = [...layout.groups.values()]
+      .filter(isSole)
+      .flatMap((group) => this.#directory.lostDiskOf(context.self, group) ?? []);
+    if (disk === undefined) done();
+    else this.accept([disk], changeState, () => done());
   }
 
   /** Raises an alarm when the first group begins to refuse. */

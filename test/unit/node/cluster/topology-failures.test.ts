@@ -9,6 +9,7 @@ import { slotOf } from '../../../../src/ring/slots.ts';
 import { TOPOLOGY_PROMISE } from '../../../../src/wire/topology-messages.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { type PumpedOptions, pumpedMember } from '../../../support/pumped-cluster.ts';
+import { acceptLoss } from '../../../support/pumped-loss.ts';
 import { TopologyCluster } from '../../../support/topology-cluster.ts';
 
 const heavier = { kind: 'weight', id: 'n2', weight: 3 } as const;
@@ -256,6 +257,8 @@ describe('two lost disks of three', () => {
   it('are rebuilt from the third, and vote again, since all three have answered', () => {
     const cluster = new TopologyCluster({ partitionCount: 16 });
     restartEmpty(cluster, ['n2', 'n3']);
+    acceptLoss(cluster, 'n1');
+    cluster.advance(2000, 20);
     for (const id of ['n2', 'n3']) assert.ok(cluster.machine(id).events.includes('rebuild-completed'), id);
     assert.equal(cluster.mustRead('n2', 'key'), 'value');
     cluster.mustBegin('n1', heavier);
@@ -273,6 +276,8 @@ describe('two lost disks of three', () => {
       assert.match(error!.message, /n2 .*"dure node remove n3 --force"/);
     }
     cluster.mustBegin('n1', { kind: 'force', gone: ['n3'] });
+    cluster.advance(1000, 20);
+    acceptLoss(cluster, 'n1');
     cluster.untilSteady();
     assert.equal(cluster.mustRead('n2', 'key'), 'value');
     cluster.finish();
@@ -339,6 +344,7 @@ describe('votes', () => {
   it('of nodes that lost only unsynced writes count as after a restart, since promises are synced', () => {
     const cluster = new TopologyCluster({ nodes: 5 });
     cluster.isolate('n3');
+    cluster.storageTraits = { isLossCertain: false };
     for (const id of ['n1', 'n2']) {
       cluster.kill(id);
       cluster.restart(id, 'the machine went down');

@@ -25,6 +25,7 @@ import {
   updatesForTests,
 } from '../../../support/pumped-cluster.ts';
 import { advanceUntil, outcomeOf } from '../../../support/pumped-faults.ts';
+import { acceptLoss } from '../../../support/pumped-loss.ts';
 import type { UpdateFunction } from '../../../support/update-functions.ts';
 
 const strict = { policy: { r: 2, w: 2, strict: true } };
@@ -462,7 +463,7 @@ describe('a loss that is detected locally', () => {
     cluster.finish();
   });
 
-  test('on a running sole member changes its actor, and writes continue', () => {
+  test('on a running sole member changes its actor, and writes continue once it is accepted', () => {
     const cluster = new DiskLossCluster({ nodes: 1, replicas: 1 });
     cluster.mustWrite('n1', 'k', 'v');
     const actor = cluster.actor('n1');
@@ -470,6 +471,8 @@ describe('a loss that is detected locally', () => {
     for (const generation of [1, 2]) {
       Object.assign(storage, { loss: `block ${generation} cannot be read` });
       storage.onReopened?.();
+      cluster.advance(100);
+      acceptLoss(cluster, 'n1');
       cluster.advance(100);
       const { state, generation: counted } = cluster.past('n1');
       assert.deepEqual([state, counted], ['sure', generation]);

@@ -7,6 +7,7 @@ import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { updatesWithEdit } from '../../../support/edit-hash.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { deliverOne, holdAll, replyOf } from '../../../support/pumped-faults.ts';
+import { acceptLoss } from '../../../support/pumped-loss.ts';
 
 const limits = { horizonMarginMs: 2000, horizonIntervalMs: 1000, repairIntervalMs: 1000 };
 const [first, second] = ['{t}first', '{t}second'];
@@ -41,7 +42,10 @@ describe('a replica that loses a row while its peer rebuilds from it', () => {
         for (let left = steps; left > 0; left--) if (!deliverOne(cluster)) cluster.advance(20, 20);
         lose(cluster, source, second);
         cluster.releaseAll();
-        cluster.advance(4000, 100);
+        cluster.advance(1000, 100);
+        // Both have lost data, unless the first rebuild had ended.
+        if (cluster.node('n1').status().lostMajority !== undefined) acceptLoss(cluster, 'n1');
+        cluster.advance(3000, 100);
         for (const id of cluster.ids) {
           const stored = [first, second].map((key) => cluster.stored(id, key)?.slice());
           assert.deepEqual(stored, rows, `${id}, with the second loss after ${steps} steps`);

@@ -453,6 +453,22 @@ describe('a loss that the engine reports', () => {
       assert.equal(cluster.get('n1', 'k'), 'v');
     });
 
+  for (const nodes of [1, 3])
+    test(`is accepted at the start only by the sole replica, among ${nodes}`, () => {
+      const cluster = new LossCluster({ nodes });
+      cluster.set('n1', 'k', 'v');
+      const damaged = cluster.ids.slice(0, 2);
+      for (const id of damaged) cluster.kill(id);
+      for (const id of damaged) cluster.restart(id, 'a table is damaged');
+      for (const id of damaged) {
+        const call = cluster.call<() => void>('accept');
+        cluster.node(id).acceptOwnLoss(call.done);
+        cluster.ended(call);
+      }
+      if (nodes === 1) assert.equal(cluster.get('n1', 'k'), 'v');
+      else assert.equal(cluster.untilRefusing().disks.length, 2);
+    });
+
   const exempt: Readonly<Record<string, Partial<Record<'durable' | 'isLossCertain', boolean>>>> = {
     'is only that of the last writes after a power cut': { isLossCertain: false },
     'is that of the memory engine': { durable: false },
