@@ -8,6 +8,7 @@ import type { LostMajority } from '../../src/node/api/lost-majority.ts';
 import type { Finding } from '../oracles/oracle.ts';
 import type { Plan } from '../plans/plan.ts';
 import type { Cluster, Machine } from '../world/cluster.ts';
+import { groupsOf } from '../world/leaders.ts';
 import type { Schedule } from '../world/schedule.ts';
 import type { Trace } from '../world/trace.ts';
 import { causesDataLoss } from './faults.ts';
@@ -35,7 +36,7 @@ export class Operator {
   watch(): void {
     this.#schedule.after(lookEveryUs, () => this.watch());
     const reports = this.#cluster.present.flatMap((machine) => {
-      const loss = machine.ready ? machine.node?.groups.lostMajorities.status() : undefined;
+      const loss = machine.ready ? groupsOf(machine.node!).lostMajorities.status() : undefined;
       return loss === undefined ? [] : [{ machine, loss }];
     });
     for (const { machine, loss } of reports) this.#checkNeed(machine, loss);

@@ -27,7 +27,7 @@ export const LOST_MAJORITY_MUTANTS: readonly Mutant[] = [
   mutant(
     'cursor-outlives-loss',
     'the change feed keeps its generation when an operator accepts a loss',
-    'src/node/cluster/state/accepted-losses.ts',
+    'src/node/cluster/policies/accepted-losses.ts',
     'if (feed.isOn)',
     'if (false)',
   ),

@@ -55,6 +55,11 @@ export const plain: readonly Sample[] = [
     path: '/v1/maintenance',
     sent: { method: 'PUT', headers: json, body: '{"durationMs":1000}' },
   },
+  {
+    operation: 'acceptLoss',
+    path: '/v1/accept-loss',
+    sent: { method: 'POST', headers: json, body: '{"disks":[{"node":"n2","id":1}]}' },
+  },
   { operation: 'unsetPolicy', path: '/v1/policies/p', sent: { method: 'DELETE' } },
   { operation: 'getTopology', path: '/v1/topology', sent: {} },
   { operation: 'joinNode', path: '/v1/nodes', sent: post(joiningMember) },

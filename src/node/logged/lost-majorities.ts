@@ -9,7 +9,7 @@
 import { CodedError } from '../../base/errors.ts';
 import type { MetadataUpdate, PolicyDone } from '../api/api.ts';
 import { describeLost, type LostDisk, type LostMajority, type RefusingGroup } from '../api/lost-majority.ts';
-import { acceptanceOf, isAccepted } from '../cluster/state/accepted-losses.ts';
+import { acceptanceOf, isAccepted } from '../cluster/policies/accepted-losses.ts';
 import { notChanged } from '../cluster/state/state-changes.ts';
 import type { Environment } from './environment.ts';
 import type { Group } from './layout.ts';

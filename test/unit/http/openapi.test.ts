@@ -265,6 +265,14 @@ const samples: readonly (readonly [number, Sample])[] = [
       sent: { method: 'PUT', headers: json, body: ' '.repeat(100_000) },
     },
   ],
+  [
+    413,
+    {
+      operation: 'acceptLoss',
+      path: '/v1/accept-loss',
+      sent: { method: 'POST', headers: json, body: ' '.repeat(100_000) },
+    },
+  ],
   [409, { operation: 'followChanges', path: '/v1/changes?after=1', sent: {} }],
   [410, { operation: 'followChanges', path: '/v1/changes', sent: { headers: { 'last-event-id': '2' } } }],
   ...(
@@ -280,6 +288,7 @@ const samples: readonly (readonly [number, Sample])[] = [
     ],
   ]),
   [415, { operation: 'setMaintenance', path: '/v1/maintenance', sent: text('2h') }],
+  [415, { operation: 'acceptLoss', path: '/v1/accept-loss', sent: { ...text('n2'), method: 'POST' } }],
   [415, { operation: 'setPolicy', path: '/v1/policies/p', sent: text('PC/EC') }],
   [
     413,
@@ -318,6 +327,7 @@ const withoutRows: ReadonlySet<string> = new Set([
   'enableFeed',
   'disableFeed',
   'setMaintenance',
+  'acceptLoss',
   'setPolicy',
   'unsetPolicy',
   ...changes.map(({ operation }) => operation),

@@ -45,7 +45,7 @@ import { READY_FULL } from '../../../replica/partition-readiness.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { observeTime } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/link.ts';
-import { isAccepted } from '../../cluster/state/accepted-losses.ts';
+import { isAccepted } from '../../cluster/policies/accepted-losses.ts';
 import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { GroupsContext } from '../context.ts';
 import { type Environment, isSlowIn, liveCountOf, roundTripMsOf } from '../environment.ts';

@@ -13,6 +13,7 @@ import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedCluster, pumpedMember, textOf } from '../../../support/pumped-cluster.ts';
 import { elect } from '../../../support/pumped-logs.ts';
+import { acceptLoss } from '../../../support/pumped-loss.ts';
 import { partitionsOf } from '../../../support/ring-balance.ts';
 
 const rareRepair: PumpedOptions = {
@@ -239,6 +240,8 @@ describe('the removal of a dead member', () => {
     assert.ok(unreadyCount() > 10, 'the partitions shared with n3 are not ready');
     change(cluster, { kind: 'force', gone: ['n3'] });
     cluster.remove('n3');
+    cluster.advance(1000, 20);
+    acceptLoss(cluster, 'n1');
     settle(cluster);
     cluster.advance(2000);
     assert.equal(unreadyCount(), 0);

@@ -3,8 +3,8 @@
 import { type ByteString, utf8Bytes, utf8Text } from '../../../base/bytes.ts';
 import type { EntryChanges } from '../../../wire/state-messages.ts';
 import type { LostDisk } from '../../api/lost-majority.ts';
-import { encodeFeedSetting, FEED_ENTRY, feedSettingIn, nextGeneration } from '../policies/feed-setting.ts';
-import type { Entries } from './cluster-state.ts';
+import type { Entries } from '../state/cluster-state.ts';
+import { encodeFeedSetting, FEED_ENTRY, feedSettingIn, nextGeneration } from './feed-setting.ts';
 
 /** A JSON array with the latest accepted `LostDisk` of each node. */
 const entryName: ByteString = 'accepted-losses';
