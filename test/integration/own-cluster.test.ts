@@ -173,6 +173,8 @@ describe('bootstrap nodes that have all lost their disks', () => {
       nodes.loseDisk(id);
       nodes.start(id, settings);
     }
+    const accept = [...DURE, 'node', 'accept-loss', '--yes', '--node', nodes.http(2)];
+    await nodes.until(async () => (await run(accept)).code === 0, 'the loss is accepted');
     await nodes.steady(0, 1, 2);
     assert.equal(await nodes.ask(0, 'INCR', 'counter'), 101);
   });

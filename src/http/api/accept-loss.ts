@@ -8,6 +8,7 @@ import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
 import { jsonBody, type Problems } from './openapi-parts.ts';
 import type { ProblemCode } from './problem.ts';
+import { MEMBERSHIP } from './route-access.ts';
 import { validate } from './schemas.ts';
 
 export interface AcceptedLoss {
@@ -24,7 +25,7 @@ export const ACCEPTED_LOSS: z.ZodType<AcceptedLoss> = z.strictObject({
 export const ACCEPT_LOSS_METHODS: readonly [path: string, methods: string] = ['/v1/accept-loss', 'POST'];
 
 export function addAcceptLossRoute(app: FastifyInstance, authenticator: Authenticator): void {
-  app.post('/accept-loss', async (request): Promise<AcceptedLoss> => {
+  app.post('/accept-loss', MEMBERSHIP, async (request): Promise<AcceptedLoss> => {
     const node = authenticator.nodeFor(request);
     validate(z.strictObject({}), request.query, 'query');
     const loss = parseBody(ACCEPTED_LOSS, request);

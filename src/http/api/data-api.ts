@@ -15,6 +15,7 @@ import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
 import { addReportRoutes, REPORT_METHODS, type ReportSources } from '../reports/routes.ts';
+import { ACCEPT_LOSS_METHODS, addAcceptLossRoute } from './accept-loss.ts';
 import { type ActivitySources, addActivityRoute } from './activity.ts';
 import type { Authenticator } from './authentication.ts';
 import { addBatchRoute } from './batch.ts';
@@ -77,6 +78,7 @@ export function addDataApi(app: FastifyInstance, deps: DataApiDependencies): voi
       addTopologyRoutes(scope, deps.authenticator, deps.node, deps.presentAddresses);
       addDrainRoute(scope, deps.authenticator, deps.drain);
       addMaintenanceRoute(scope, deps.authenticator);
+      addAcceptLossRoute(scope, deps.authenticator);
       addJoinTokenRoute(scope, deps.authenticator, deps.peers);
       if (deps.activity !== undefined) addActivityRoute(scope, deps.node, deps.authenticator, deps.activity);
       if (deps.reports !== undefined)
@@ -160,6 +162,7 @@ const methods: AllowedMethods = new Map([
   ...TOPOLOGY_METHODS,
   DRAIN_METHODS,
   MAINTENANCE_METHODS,
+  ACCEPT_LOSS_METHODS,
   TOKEN_METHODS,
   ['/v1/activity', 'GET, HEAD'],
   ...REPORT_METHODS,

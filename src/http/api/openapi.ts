@@ -7,6 +7,7 @@ import { z } from 'zod';
 import { PATCH_OPERATIONS_MAX, VALUE_OPERATIONS } from '../../json/patch.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { REPORT_QUERY, reportPaths, TOP_RESPONSE, USAGE_RESPONSE } from '../reports/schemas.ts';
+import { ACCEPTED_LOSS, acceptLossPath } from './accept-loss.ts';
 import {
   CHANGE_RECORD,
   CHANGES_QUERY,
@@ -349,6 +350,7 @@ export function openApiDocument(parts: {
       ...topologyPaths(problems, coordinatorErrors),
       '/v1/nodes/{id}/drain': drainPath(problems),
       '/v1/maintenance': maintenancePath(problems, coordinatorErrors),
+      '/v1/accept-loss': acceptLossPath(problems, coordinatorErrors),
       '/v1/nodes/token': tokenPath(problems),
     },
     components: {
@@ -376,6 +378,7 @@ export function openApiDocument(parts: {
         NodeDrain: schemaOf(DRAIN_REQUEST, 'input'),
         NodeDrained: schemaOf(DRAIN_RESPONSE),
         MaintenanceWindow: schemaOf(MAINTENANCE_WINDOW),
+        AcceptedLoss: schemaOf(ACCEPTED_LOSS),
         TokenWish: schemaOf(TOKEN_REQUEST, 'input'),
         Token: schemaOf(TOKEN_RESPONSE),
       },

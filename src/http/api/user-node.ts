@@ -41,6 +41,7 @@ import type {
   FeedStatus,
 } from '../../node/api/changes.ts';
 import type { ClusterView } from '../../node/api/cluster.ts';
+import type { LostDisk } from '../../node/api/lost-majority.ts';
 import { setMaintenance } from '../../node/api/maintenance.ts';
 import { type Message, type PubSubApi, type Subscriber, TOPIC_PATTERN } from '../../node/api/pubsub.ts';
 import type { ReplacementStatus } from '../../node/api/replacement.ts';
@@ -548,6 +549,14 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   setMaintenance(durationMs: number, done: (error: CodedError | undefined) => void): void {
     setMaintenance(this.#node, durationMs, (error) => {
       this.audit('members|maintenance', `${durationMs} ms`, error?.code);
+      done(error);
+    });
+  }
+
+  /** See `NodeApi.acceptLoss`. */
+  acceptLoss(disks: readonly LostDisk[], done: (error: CodedError | undefined) => void): void {
+    this.#node.acceptLoss(disks, (error) => {
+      this.audit('members|accept-loss', disks.map(({ node }) => node).join(' '), error?.code);
       done(error);
     });
   }

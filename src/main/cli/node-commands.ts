@@ -175,7 +175,8 @@ const removeWarning =
 const forceWarning =
   '--force proceeds even if they are most of the members, or most replicas of a key: ONE node decides alone.\n' +
   'Use it once, on one node, and only if they will never come back. Acknowledged writes that only they held\n' +
-  'are lost. If a remaining node has lost its disk too, the change waits for "dure node accept-loss".\n';
+  'are lost. If a remaining node has lost its disk too, the change waits for "dure node accept-loss".\n' +
+  'The change feed begins again, and its unarchived records are deleted.\n';
 
 function removeCommand(): Command {
   return changeCommand('remove', 'remove dead nodes that will not come back')

@@ -424,7 +424,7 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
 
   test('every reason for which a node refuses requests raises exactly one alert', () => {
     const target = { ...shop, instance: 'n1' };
-    const withOwnAlert = /^(?:quorum-lost|storage-.*|siblings-full|hints-full)$/;
+    const withOwnAlert = /^(?:quorum-lost|majority-lost|storage-.*|siblings-full|hints-full)$/;
     const refusing = REFUSAL_CODES.map((reason) => series('dure_refusing', { ...target, reason }, '1x30'));
     assertFiring(
       [
@@ -432,10 +432,12 @@ describe('monitoring, evaluated by promtool', { skip: skipWithout('promtool') },
         ...refusing,
         series('dure_ready', target, '0x30'),
         series('dure_partitions_without_quorum', target, '1x30'),
+        series('dure_partitions_majority_lost', target, '1x30'),
         series('dure_storage_full', target, '1x30'),
         series('dure_siblings_refused_total', target, '0+1x30'),
       ],
       [
+        { alertname: 'DureMajorityLost', ...shop },
         { alertname: 'DureNoQuorum', ...shop },
         ...['DureNotReady', 'DureStorage', 'DureSiblingsRefused'].map((alertname) => ({
           alertname,

@@ -42,6 +42,7 @@ const commands: Readonly<Record<string, string>> = {
   weighNode: membershipCommand,
   cancelChange: membershipCommand,
   setMaintenance: membershipCommand,
+  acceptLoss: membershipCommand,
   changeSite: membershipCommand,
   forceTopology: membershipCommand,
   drainNode: 'shutdown',

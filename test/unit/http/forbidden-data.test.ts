@@ -106,6 +106,7 @@ const requests: Readonly<Record<string, readonly Request[]>> = {
   'POST /v1/nodes/:id/replace': plan('nodes/n9/replace', { member }),
   'PUT /v1/nodes/:id/weight': plan('nodes/solo/weight', { weight: 2 }),
   'POST /v1/topology/cancel': plan('topology/cancel'),
+  'POST /v1/accept-loss': [{ path: '/v1/accept-loss', body: { disks: [{ node: 'n9', id: 1 }] } }],
   'POST /v1/topology/sites': plan('topology/sites', { name: 'eu', role: 'full' }),
   'POST /v1/topology/force': plan('topology/force', { gone: ['n9'] }),
   'POST /v1/nodes/:id/drain': [{ path: '/v1/nodes/n9/drain', body: {} }],

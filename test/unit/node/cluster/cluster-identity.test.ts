@@ -9,6 +9,7 @@ import { PROTOCOL_VERSION } from '../../../../src/wire/frame.ts';
 import { entryAt, imageOf, replaceDisk, setEntries } from '../../../support/cluster-state.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { advanceUntil, holdAll, outcomeOf } from '../../../support/pumped-faults.ts';
+import { acceptLoss } from '../../../support/pumped-loss.ts';
 
 function idsOf(cluster: PumpedCluster): (string | undefined)[] {
   return cluster.ids.map((id) => cluster.node(id).cluster.id);
@@ -156,6 +157,8 @@ describe('the disk of another cluster', () => {
     restartWith(cluster, 'n3');
     cluster.advance(20_000, 50);
     assert.deepEqual(idsOf(cluster), [ownId, ownId, ownId]);
+    acceptLoss(cluster, 'n1');
+    cluster.advance(2000, 50);
     assertUntouched(cluster);
   });
 });
