@@ -8,11 +8,8 @@
 import type { Steps } from './steps.ts';
 
 const blockItems = 512;
-/**
- * Initial size of a new last block, so that alternating appends and removals do not split and merge it every
- * time.
- */
-const lastBlockItems = 64;
+/** The share of a full last block that moves to a new one, so that alternating appends and removals do not split and merge it every time. */
+const lastBlockShare = 1 / 8;
 
 /** The position of an item, or an insertion point. Valid until the next change. */
 export interface ListPosition {
@@ -95,7 +92,7 @@ export class SortedList<T> {
     if (items.length <= blockItems) return;
     // Split unevenly on an append, so that an append-only list has nearly full blocks.
     const isAtEnd = at === items.length - 1 && block === this.#blocks.length - 1;
-    this.#blocks.splice(block + 1, 0, items.splice(isAtEnd ? -lastBlockItems : blockItems / 2));
+    this.#blocks.splice(block + 1, 0, items.splice(blockItems * (isAtEnd ? -lastBlockShare : 1 / 2)));
     this.#sums = undefined;
   }
 

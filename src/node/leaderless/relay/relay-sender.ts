@@ -17,8 +17,10 @@ import type { RelayContext } from './dependencies.ts';
 import type { MissedRows } from './missed-rows.ts';
 
 /** The most that may be unanswered for one site. At a round trip of 150 ms, that is 200,000 rows a second. */
-const windowMax = { rows: 32_768, bytes: 32 * 1024 * 1024 };
-const messageMax = { rows: 512, bytes: 256 * 1024 };
+const windowRowsMax = 32_768;
+const windowBytesMax = 32 * 1024 * 1024;
+const messageRowsMax = 512;
+const messageBytesMax = 256 * 1024;
 /** The most replicas to which a relay is sent, one after the other. */
 const attemptsMax = 3;
 
@@ -66,7 +68,7 @@ export class RelaySender {
   #queue(window: Window, relayed: RelayedRow, attempt: number): void {
     const { rowKey, row } = relayed;
     const peer = window.plans.of(rowKeySlot(rowKey)).primary;
-    const isFull = window.rows >= windowMax.rows || window.bytes >= windowMax.bytes;
+    const isFull = window.rows >= windowRowsMax || window.bytes >= windowBytesMax;
     if (peer === undefined || isFull || attempt > attemptsMax || this.#context.inFlight.closed) {
       this.#missed.add(window.site, rowKeySlot(rowKey), rowTime(row));
       return;
@@ -78,7 +80,7 @@ export class RelaySender {
     relay.attempt = Math.max(relay.attempt, attempt);
     window.rows++;
     window.bytes += bytes;
-    if (relay.rows.length >= messageMax.rows || relay.bytes >= messageMax.bytes) this.#send(window, relay);
+    if (relay.rows.length >= messageRowsMax || relay.bytes >= messageBytesMax) this.#send(window, relay);
   }
 
   #open(window: Window, peer: NodeId): Relay {

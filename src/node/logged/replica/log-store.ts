@@ -33,6 +33,8 @@ const kindAt = LOG_PREFIX.length + 6;
 const payloadAt = 13;
 /** The bytes of an entry's record besides its payload. */
 const entryOverheadBytes = payloadAt + CHECKSUM_BYTES;
+/** The records that `deleteUnusedRecords` reads at a time. */
+const pageRecords = 1024;
 
 /** The positions and flags from which a replica resumes. `group-replica.ts` defines the positions. */
 export interface LogHeader {
@@ -293,7 +295,7 @@ export function deleteUnusedRecords(
   isUsed: (group: number, key: ByteString) => boolean,
   from: ByteString = LOG_PREFIX,
 ): void {
-  const query = { from, to: LOG_PREFIX + '\xff'.repeat(7), limit: 1024, headsOnly: true };
+  const query = { from, to: LOG_PREFIX + '\xff'.repeat(7), limit: pageRecords, headsOnly: true };
   storage.range(query, (error, found) => {
     if (error !== undefined) return;
     for (const { key } of found) {
