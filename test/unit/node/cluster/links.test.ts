@@ -319,3 +319,17 @@ describe('the buffer of a large frame', () => {
     assert.equal(send(2 ** 21), large);
   });
 });
+
+it('a frame ends beyond 1 MiB, but the rows of a transaction share one up to 48 MiB', () => {
+  const fixture = new LinksFixture('a', 'b');
+  fixture.up('a');
+  const framesFor = (mebibytes: number, staysWithPrevious: boolean): number => {
+    fixture.sent.length = 0;
+    fixture.links.writerTo('a')!.raw(new Uint8Array(mebibytes * 2 ** 20));
+    fixture.links.writerTo('a', staysWithPrevious)!.u8(1);
+    fixture.links.flush();
+    return fixture.sent.length;
+  };
+  assert.deepEqual([framesFor(0.5, false), framesFor(1, false)], [1, 2]);
+  assert.deepEqual([framesFor(47, true), framesFor(48, true)], [1, 2]);
+});
