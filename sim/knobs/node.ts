@@ -159,7 +159,6 @@ export const NODE_THRESHOLDS: Thresholds = {
   // So many steps have one row each.
   'node/services/snapshots/local-snapshots.ts': { pageBytesMax: [1, 200], stepsPerPageMin: [1024] },
   'node/services/snapshots/opening.ts': { rowsPerPage: [1, 3] },
-  'node/services/snapshots/replaced-values.ts': { bytesMax: [0, 600] },
   'node/services/snapshots/sorted-collection.ts': { inlineBytesMax: [0, 8] },
   'node/services/tracking/prefix-expiries.ts': { keysPerTick: [1] },
   'node/services/tracking/tracking-handler.ts': { probesMax: [1] },
