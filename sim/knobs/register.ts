@@ -11,7 +11,7 @@ import { THRESHOLDS } from './thresholds.ts';
 
 const sources = new URL('../../src/', import.meta.url).href;
 const seed = process.env.DURE_TEST_KNOBS;
-const initial = seed === undefined ? {} : drawKnobs(Number(seed), 0.5);
+const initial = seed === undefined ? {} : drawKnobs(Number(seed), 1);
 
 registerHooks({
   load(url, context, nextLoad) {

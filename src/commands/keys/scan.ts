@@ -29,6 +29,8 @@ const errorKeys = errorReply(`ERR more than ${keysMax} keys; use SCAN`);
 const countDefault = 10;
 /** A page is buffered before it is sent, so COUNT is capped at this value. */
 const countMax = 10_000;
+/** The COUNT of the scans by which other commands read keys. */
+const pageKeys = 1000;
 
 export function patternOf(bytes: Uint8Array): ByteString {
   return bytes.length > PATTERN_CHARS_MAX ? refuse(errorPattern) : byteString(bytes);
@@ -117,7 +119,7 @@ function scanPages(
     looping = true;
     while (!waiting) {
       waiting = true;
-      call.node.scan(next, 1000, call.requestOptions, call.guarded(onPage), call.session.database);
+      call.node.scan(next, pageKeys, call.requestOptions, call.guarded(onPage), call.session.database);
     }
     looping = false;
   };

@@ -34,7 +34,9 @@ export interface FileLimits {
 }
 
 /** Their sum bounds a buffer, and keeps most files within one S3 request. */
-export const FILE_LIMITS: FileLimits = { fileBytes: 6 * 1024 * 1024, recordBytes: 2 * 1024 * 1024 };
+const fileBytesDefault = 6 * 1024 * 1024;
+const recordBytesDefault = 2 * 1024 * 1024;
+export const FILE_LIMITS: FileLimits = { fileBytes: fileBytesDefault, recordBytes: recordBytesDefault };
 
 const uploadsMax = 2;
 const recordOptions = { target: BACKUP_TARGET, withSiblings: true };

@@ -26,6 +26,7 @@ export interface DumpedKey {
 }
 
 const pageBytesMax = 8 * 1024 * 1024;
+const piecesBytes = 1024 * 1024;
 /** Assumed for each key if MEMORY USAGE is not permitted. */
 const keyBytesAssumed = 128 * 1024;
 /** A key may get another type between its DUMP and its JSON.GET. */
@@ -161,7 +162,7 @@ function dumpedKeys(
   });
 }
 
-/** Yields the pieces of the keys that exist, in pages of about 1 MiB. */
+/** Yields the pieces of the keys that exist, in pages of about `piecesBytes`. */
 export function* piecesOfKeys(keys: readonly DumpedKey[]): Generator<(KeyPiece | UnsupportedKey)[]> {
   let page: (KeyPiece | UnsupportedKey)[] = [];
   let bytes = 0;
@@ -171,7 +172,7 @@ export function* piecesOfKeys(keys: readonly DumpedKey[]): Generator<(KeyPiece |
       for (const piece of piecesOfDump(database, key, expireAt, dump)) {
         page.push(isBlessed && piece.type === 'key' ? { ...piece, dropped: [DROPPED.noEviction] } : piece);
         bytes += piece.type === 'key' ? piece.payload.length : 0;
-        if (bytes < 1024 * 1024) continue;
+        if (bytes < piecesBytes) continue;
         yield page;
         page = [];
         bytes = 0;

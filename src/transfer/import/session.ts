@@ -12,6 +12,8 @@ import { type Argument, ConnectionError, type RespConnection } from '../resp-con
 
 export type Request = readonly Argument[];
 
+/** The COUNT of a SCAN. */
+const scanKeys = 1000;
 const retryForMs = 60_000;
 /** DUMP of a large collection takes seconds. */
 const replyTimeoutMs = 120_000;
@@ -121,7 +123,7 @@ export class Session {
   async *scan(database: number): AsyncGenerator<ByteString[]> {
     let cursor = '0';
     do {
-      const [next, keys] = listOf(await this.call(database, ['SCAN', cursor, 'COUNT', 1000]));
+      const [next, keys] = listOf(await this.call(database, ['SCAN', cursor, 'COUNT', scanKeys]));
       cursor = textOf(next);
       yield listOf(keys).map(textOf);
     } while (cursor !== '0');

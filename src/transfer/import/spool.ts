@@ -16,6 +16,7 @@ import { TransferError } from '../errors.ts';
 
 const MiB = 1024 * 1024;
 const chunkBytesMax = MiB / 4;
+const fileBytesDefault = 128 * MiB;
 
 export interface SpoolLimits {
   /** The most unread bytes. */
@@ -24,7 +25,7 @@ export interface SpoolLimits {
   readonly fileBytes: number;
 }
 
-const limitsDefault: SpoolLimits = { bytesMax: 64 * 1024 * MiB, fileBytes: 128 * MiB };
+const limitsDefault: SpoolLimits = { bytesMax: 64 * 1024 * MiB, fileBytes: fileBytesDefault };
 
 interface SpoolFile {
   readonly descriptor: number;

@@ -22,8 +22,8 @@ export interface LedgerLimits {
   readonly aheadBytesMax: number;
 }
 
-const MiB = 2 ** 20;
-const limitsDefault: LedgerLimits = { dirtyBytesMax: 8 * MiB, aheadBytesMax: 16 * MiB };
+const dirtyBytesMax = 8 * 2 ** 20;
+const aheadBytesMax = 16 * 2 ** 20;
 /** An estimate of the memory of an entry, without its key. */
 const entryBytes = 100;
 const evictedKeysExpected = 4_000_000;
@@ -40,7 +40,7 @@ export class KeyLedger {
   #evicted: { readonly filter: Uint8Array; offset: number } | undefined;
   #offset: number;
 
-  constructor(offset: number, limits: LedgerLimits = limitsDefault) {
+  constructor(offset: number, limits: LedgerLimits = { dirtyBytesMax, aheadBytesMax }) {
     this.#offset = offset;
     this.#limits = limits;
   }
