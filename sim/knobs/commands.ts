@@ -4,8 +4,6 @@ import type { Thresholds } from './threshold.ts';
 
 export const COMMAND_THRESHOLDS: Thresholds = {
   'commands/blocking/blocked-clients.ts': { retriesMax: [1, 2] },
-  // It must exceed the length of a null reply.
-  'commands/blocking/leader-wait.ts': { nullResultBytesMax: [16] },
   'commands/changes/visible-feed.ts': { PAGE_RECORDS_MAX: [1, 3] },
   'commands/collections/collections.ts': { UNPAUSED_ORDER_SIZE_MAX: [0, 3] },
   'commands/dump/restore-steps.ts': {
@@ -22,7 +20,8 @@ export const COMMAND_THRESHOLDS: Thresholds = {
     unpausedKeysMax: [1, 2],
   },
   'commands/execution/snapshot.ts': { usualKeysMax: [1, 2] },
-  'commands/geo/geohash.ts': { cellsMax: [2] },
+  // With fewer, a cell could be larger than the world.
+  'commands/geo/geohash.ts': { cellsMax: 'unit/commands/geo' },
   'commands/keys/scan.ts': { countMax: [1, 3], pageKeys: [1, 3] },
   'commands/keys/sort.ts': { unloadedKeysMax: [1, 2], divisibleLookupsMax: [0, 2] },
   'commands/lists/commands.ts': { packedItemsMax: [0, 2] },

@@ -8,6 +8,7 @@
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import { Prng } from '../../src/base/prng.ts';
+import type { Thresholds } from './threshold.ts';
 import { THRESHOLDS } from './thresholds.ts';
 
 /** By `FILE NAME`. */
@@ -27,9 +28,9 @@ function knobsOf(file: string): [name: string, values: readonly number[]][] {
 }
 
 /** Gives each knob one of its small values with the probability `share`. A knob's draw does not depend on the other knobs. */
-export function drawKnobs(seed: number, share: number): KnobValues {
+export function drawKnobs(seed: number, share: number, among: Thresholds = THRESHOLDS): KnobValues {
   const drawn: Record<string, number> = {};
-  for (const file of Object.keys(THRESHOLDS)) {
+  for (const file of Object.keys(among)) {
     for (const [name, values] of knobsOf(file)) {
       const id = `${file} ${name}`;
       const prng = new Prng(crc32(`${seed} ${id}`));

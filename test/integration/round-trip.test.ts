@@ -11,6 +11,7 @@ import { after, before, beforeEach, describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { createNode, type EmbeddedNode } from '../../embed/index.ts';
 import { Prng } from '../../src/base/prng.ts';
+import { KEY_BYTES_MAX } from '../../src/node/api/api.ts';
 import type { RespConnection } from '../../src/transfer/resp-connection.ts';
 import { contentsOf, randomOperation, WORKLOAD_DATABASES } from '../support/follow-workload.ts';
 import { randomKeys, writeKeys } from '../support/import-data.ts';
@@ -23,8 +24,8 @@ import { skipWithout } from '../support/tools.ts';
 import { ask, askAll, connectTo, instant, type PlainReply, startRedis } from '../support/transfer.ts';
 import { until } from '../support/wait.ts';
 
-/** Long names rule out the compact encodings, which are scanned in one page. */
-const names = Array.from({ length: 60 }, (_, at) => String(at).padEnd(70, '.'));
+/** A collection of these is stored in parts, and has no compact encoding, which would be scanned in one page. */
+const names = Array.from({ length: 60 }, (_, at) => String(at).padEnd(400, '.'));
 
 async function allContentsOf(server: RespConnection): Promise<Map<string, PlainReply>[]> {
   const databases = [];
@@ -46,7 +47,7 @@ describe('a round trip between Redis and Dure', { skip: skipWithout('redis-serve
   let redis: RespConnection;
 
   const httpAddress = (): string => `127.0.0.1:${port + 2000}`;
-  const runDure = (...args: string[]) => run([...DURE, ...args, '--node', httpAddress()]);
+  const runDure = (...args: string[]) => run([...DURE, ...args, '--node', httpAddress()], { timeoutMs: 300_000 });
   const startImport = (source: string, ...flags: string[]) =>
     new ImportRun([source, '--node', httpAddress(), ...flags], {});
   const redisUrl = (login = ''): string => `redis://${login}127.0.0.1:${server.port}`;
@@ -110,8 +111,12 @@ describe('a round trip between Redis and Dure', { skip: skipWithout('redis-serve
   ] as const) {
     it(`follows a server by ${method}`, async () => {
       await ask(redis, 'ACL', 'SETUSER', 'importer', 'on', '>secret', '~*', '+@all', rule);
+      // The import leaves these keys out, until it finds that they have been deleted.
+      const tooLong = ['a', 'b', 'c'].map((letter) => letter.repeat(KEY_BYTES_MAX + 1));
+      await ask(redis, 'MSET', ...tooLong.flatMap((key) => [key, 1]));
       const following = startImport(redisUrl('importer:secret@'), '--follow', '--compare', 'full');
       await following.waitForOutput(/Ctrl-C/);
+      await ask(redis, 'DEL', ...tooLong);
       await writeRandomly(redis, 200);
       following.signal('SIGINT');
       const result = await following.finished();
