@@ -3,6 +3,7 @@
 import type { Thresholds } from './threshold.ts';
 
 export const OUTER_THRESHOLDS: Thresholds = {
+  'adapters/lua/json-decoder.ts': { exactDigitsMax: [0, 2] },
   'adapters/lua/machine.ts': { fuelPerTick: [100], stepsPerTick: [10] },
   'adapters/lua/sandbox.ts': { garbageKiB: [0] },
   'adapters/lua/scripts.ts': { compiledMax: [1, 3] },
@@ -21,6 +22,7 @@ export const OUTER_THRESHOLDS: Thresholds = {
   'http/api/request-budget.ts': { countedResponseBytesMin: [1] },
   'http/reports/segments.ts': { sampledKeysFew: [2] },
   'http/reports/storage-sampler.ts': { pageRows: [1, 3] },
+  'http/reports/tally.ts': { namesMax: 'unit/http/reports' },
   'migrate/format-1/convert.ts': { chunkBytes: [4096] },
   'migrate/format-1/database.ts': { pageBytes: [256] },
   // It must be a multiple of LevelDB's block size.

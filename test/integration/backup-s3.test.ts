@@ -136,6 +136,17 @@ describe('backups in S3', { skip: skipWithout('weed') }, () => {
     assert.deepEqual(await store.listUnfinished('leases'), []);
   });
 
+  it('deletes more objects than it deletes at a time', async () => {
+    const store = await open();
+    const names = Array.from({ length: 34 }, (_, at) => `data/${at}`);
+    await Promise.all(names.map((name) => store.write(name, [noise(1)])));
+    await store.remove(names.slice(1));
+    assert.deepEqual(
+      (await store.list('data')).map(({ name }) => name),
+      ['data/0'],
+    );
+  });
+
   it('finds its files on the third page of a listing', async () => {
     const store = await open('pages');
     const foreign = Array.from({ length: 2010 }, (_, i) => `pages/data/0-${i}`);
