@@ -47,7 +47,8 @@ describe('a round trip between Redis and Dure', { skip: skipWithout('redis-serve
   let redis: RespConnection;
 
   const httpAddress = (): string => `127.0.0.1:${port + 2000}`;
-  const runDure = (...args: string[]) => run([...DURE, ...args, '--node', httpAddress()], { timeoutMs: 300_000 });
+  const runDure = (...args: string[]) =>
+    run([...DURE, ...args, '--node', httpAddress()], { timeoutMs: 300_000 });
   const startImport = (source: string, ...flags: string[]) =>
     new ImportRun([source, '--node', httpAddress(), ...flags], {});
   const redisUrl = (login = ''): string => `redis://${login}127.0.0.1:${server.port}`;
