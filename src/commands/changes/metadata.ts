@@ -4,7 +4,7 @@ import type { CommandSpec } from '../table/command.ts';
 import { container, helpSubcommand } from '../table/containers.ts';
 import { commandFamily } from '../table/families.ts';
 
-const since = '0.7.0';
+const since = '0.6.0';
 
 export const CHANGES_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
   container('dure.changes', since, 'A container for commands on the change feed', [

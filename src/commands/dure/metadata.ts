@@ -136,7 +136,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       {
         name: 'archived',
         flags: 'admin noscript loading stale',
-        since: '0.7.0',
+        since: '0.6.0',
         summary: 'Record until when the change feed is archived, unless a later time is recorded',
         complexity: 'One commit per node',
         syntax: 'unix-time-milliseconds',
@@ -147,7 +147,7 @@ export const DURE_COMMANDS: readonly CommandSpec[] = commandFamily('dure', [
       {
         name: 'feed',
         flags: 'admin noscript no_multi',
-        since: '0.7.0',
+        since: '0.6.0',
         summary: 'Describe the change feed for a backup or a restore',
         complexity: 'O(N) for N policies',
         order: 'barrier',

@@ -41,7 +41,7 @@ export const REPLICATION_COMMANDS: readonly CommandSpec[] = commandFamily('serve
     name: 'dure.waitreplicas',
     family: 'dure',
     flags: 'admin noscript no_multi',
-    since: '0.7.0',
+    since: '0.6.0',
     summary: "Wait until this node's Redis replicas have every acknowledged write",
     complexity: 'O(N) for N replicas',
     syntax: 'timeout [PARTIAL]',
