@@ -37,7 +37,6 @@ export const NODE_THRESHOLDS: Thresholds = {
   'node/execution/collections/standby-collections.ts': { partsPerTick: [1] },
   'node/execution/effects/document-effects.ts': { wholeBytesMax: [0, 10], changesMax: [1, 2] },
   // A list may consist of pairs.
-  'node/execution/effects/effect-writer.ts': { argumentsMax: [2, 4] },
   'node/execution/effects/string-effects.ts': { wholeBytesMax: [0, 10], gapBytesMin: [1, 3] },
   'node/execution/remote/call-codec.ts': { hashedScriptBytesMin: [1], repeatedBytesMax: [0, 3] },
   'node/execution/remote/reply-fragments.ts': {
@@ -147,6 +146,18 @@ export const NODE_THRESHOLDS: Thresholds = {
   'node/services/eviction/evictor.ts': { pagesMax: [1], urgentPagesMax: [2] },
   'node/services/eviction/sweep-cursor.ts': { pageRows: [3, 8], rangeRowsMin: [2, 8], rangesMax: [2] },
   'node/services/eviction/victim-sweep.ts': { sampleSize: [4, 16] },
+  'node/services/keyspace/local-scans.ts': {
+    pageEntries: [1, 2, 7],
+    countEntries: [1, 2, 7],
+    entriesAfterFeed: [1, 2],
+    countScannedMax: 'integration/large-listings',
+    pageKeyBytesMax: [1, 40],
+    pageRowsMax: [1, 3],
+    // With the four rows for each of the page, this makes every slot a large one.
+    unindexedRowsMax: [0, -100_000],
+  },
+  'node/services/keyspace/slot-index.ts': { bucketBytes: [1, 150], insertionSortMax: [0, 2] },
+  'node/services/keyspace/slot-indexes.ts': { passEntries: [1, 3], memoryShare: [0, 0.000_002] },
   'node/services/keyspace/cluster-scan.ts': {
     RUNS_IN_FLIGHT_MAX: [1, 2],
     roundsMax: [1, 2],

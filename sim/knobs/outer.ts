@@ -53,6 +53,7 @@ export const OUTER_THRESHOLDS: Thresholds = {
   'transfer/export/spooled-output.ts': { chunkBytes: [61] },
   'transfer/file-part-store.ts': { memoryBytesMax: [0, 2000] },
   'transfer/import/append-only/replayer.ts': { pipelineCommandsMax: [1, 3] },
+  'transfer/import/check.ts': { batchKeysMax: [1, 3] },
   'transfer/import/comparison.ts': { SAMPLE_KEYS: [7] },
   'transfer/import/digest-reader.ts': {
     collectionsAtOnce: [1],
