@@ -26,7 +26,7 @@ export const QUICK: readonly string[] = [
 
 /**
  * The tests that guard each promise of docs/concepts/guarantees.md. Every CI run includes them, and a sweep of the
- * simulation, whose oracles check all promises but P10.
+ * simulation, whose oracles check all promises but P10 and the permissions of P19.
  */
 export const PROMISES: Readonly<Record<string, readonly string[]>> = {
   P1: ['integration/kill', 'unit/engine/crash', 'property/replicated-log', 'unit/node/logged/power-loss'],
@@ -46,6 +46,7 @@ export const PROMISES: Readonly<Record<string, readonly string[]>> = {
   P15: [...under('unit/node/logged', 'slow-leaders slow-replica'), 'unit/node/cluster/detours'],
   P16: ['property/paxos', ...under('unit/node/cluster', 'cluster-identity cluster-state')],
   P17: ['unit/node/services/change-feed*'],
+  P19: ['unit/node/services/large-slots', 'unit/commands/forbidden-data', 'unit/http/forbidden-data'],
 };
 
 /** In-process tests that every CI run includes and `npm test` does not, unless they are in `SLOW_IN_PROCESS`. */
@@ -70,11 +71,12 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('unit/adapters', 'directory-lock leveldb lua peer-tls tcp-transport thread-worker'),
   ...under('unit', 'client/collections embed/embed main/v8-tuning'),
   ...under('unit/commands', 'dumps fuzz load many-arguments multi-key multi-key-limits'),
-  ...under('unit/commands', 'changes repeated-arguments script-listings'),
+  ...under('unit/commands', 'changes forbidden-data repeated-arguments script-listings'),
   ...under('unit/deploy', 'helm install monitoring'),
   ...under('unit/engine', 'crash damage memory memtable-order model worker'),
   ...under('unit/http', 'api-batch api-conditions api-keys api-problems api-values broken-input openapi'),
-  ...under('unit/node/services', 'eviction long-names tracking expiry-backlog'),
+  'unit/http/forbidden-data',
+  ...under('unit/node/services', 'eviction large-slots long-names tracking expiry-backlog'),
   ...under('unit/node/execution', 'large-collections large-records vector-pruning index-handover'),
   ...under('unit/node/logged', 'leader-death catching-up'),
   ...under('unit/node/leaderless', 'merge-rules siblings-limits site-counters sites joint-quorums'),
