@@ -5,7 +5,6 @@
  */
 
 import type { LostMajority } from '../../src/node/api/lost-majority.ts';
-import { hasBlackout } from '../final-checks/blackout.ts';
 import type { Finding } from '../oracles/oracle.ts';
 import type { Plan } from '../plans/plan.ts';
 import type { Cluster, Machine } from '../world/cluster.ts';
@@ -59,10 +58,9 @@ export class Operator {
     }
   }
 
-  /** A power cut counts, because a machine without a boot id cannot tell it from an old image of its disk. */
+  /** A power cut of the plan counts, because a node takes it for an old image if it has undone an earlier start. */
   #mayHaveLostData(id: string): boolean {
     const { faults, durability } = this.#plan;
-    if (hasBlackout(this.#plan)) return true;
     const { index, lostDataAt } = this.#cluster.machines.find((machine) => machine.id === id)!;
     return (
       lostDataAt >= 0 || faults.some(({ kind, node }) => node === index && causesDataLoss(kind, durability))

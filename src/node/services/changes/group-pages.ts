@@ -116,8 +116,9 @@ export function findEnd(context: ChangesContext, done: Done<FeedPosition>, isNew
   new Round(context).askAll(undefined, (answers) => {
     if (answers instanceof CodedError) return done(answers);
     // After a loss of data, the logs may have forgotten the times up to which readers had come. Only the clock is then past those.
-    const time = Math.max(latestOf(answers).time, Math.floor(timestampNow(context)));
-    const latest = isNew ? { time: time + 1, logical: 0 } : latestOf(answers);
+    // The current millisecond is left to the writes in progress.
+    const time = Math.max(latestOf(answers).time + 1, Math.floor(timestampNow(context)) - 1);
+    const latest = isNew ? { time, logical: 0 } : latestOf(answers);
     const end = positionAt(latest);
     if (answers.every(({ resolved }) => compareMarks(resolved, latest) === 0)) done(end);
     else
