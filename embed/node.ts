@@ -297,7 +297,7 @@ export async function createNodeWith<T>(
   internals: Internals,
 ): Promise<EmbeddedNode<T>> {
   if (typeof Map.prototype.getOrInsert !== 'function') {
-    throw new DureError('unsupported', 'none', false, 'Dure needs Node.js 26 or later');
+    throw new DureError('unsupported', 'none', false, 'Dure needs Node.js 26.1 or later');
   }
   const { config, space, database, deadlineMs, callsMax, retryBudget, acceptStorageLoss, newCluster } =
     resolved;

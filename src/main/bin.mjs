@@ -9,9 +9,9 @@ import { existsSync, mkdirSync } from 'node:fs';
 import module from 'node:module';
 import { join } from 'node:path';
 
-if (Number.parseInt(process.versions.node, 10) < 26) {
+if (process.versions.node.localeCompare('26.1', 'en', { numeric: true }) < 0) {
   process.stderr.write(
-    `dure: Node.js ${process.versions.node} is too old, so nothing was started: install Node.js 26 or later.\n`,
+    `dure: Node.js ${process.versions.node} is too old, so nothing was started: install Node.js 26.1 or later.\n`,
   );
   process.exit(1);
 }
