@@ -108,8 +108,11 @@ export class ExpiryWatcher {
     this.#since = Math.min(this.#since, wall);
     // Anti-entropy and rebalancing also deliver rows that expired long ago.
     const since = isClockSkewed ? 0 : wall - lateMs;
-    for (const rowKey of this.#changed)
-      this.#notice(rowKey, readableRowOf(this.#context.replica, rowKey), since);
+    for (const rowKey of this.#changed) {
+      const row = readableRowOf(this.#context.replica, rowKey);
+      if (this.backlog.isFull) this.#track(rowKey, row, since);
+      else this.#notice(rowKey, row, since);
+    }
     this.#changed.clear();
     if (isClockSkewed) return;
     this.#findDue(wall);
@@ -163,6 +166,7 @@ export class ExpiryWatcher {
       this.#scanFrom = slotStart(0);
     }
     const from = this.#scanFrom;
+    // A page that has been read adds all its keys, even beyond the backlog's limit. No later scan would find them.
     if (from === undefined || this.#isReading || this.backlog.isFull) return;
     this.#isReading = true;
     const query = { from, to: slotStart(SLOT_COUNT), limit: pageRows, headsOnly: true };
@@ -188,7 +192,7 @@ export class ExpiryWatcher {
     this.#track(rowKey, row, since);
     if (row === undefined || !this.#lacksOnlyRecord(rowKey, row)) return;
     this.#times.delete(rowKey);
-    if (this.backlog.expiryOf(rowKey) === undefined && !this.backlog.isFull)
+    if (this.backlog.expiryOf(rowKey) === undefined)
       this.backlog.addRecord({ rowKey, expireAt: keyExpiryOf(row) });
   }
 

@@ -107,6 +107,7 @@ describe('keyspace notifications', () => {
 function watcherOf(
   times: readonly number[],
   keysMax: number,
+  isInFeed = false,
 ): { advance(ms: number): void; reported: [string, number][] } {
   let now = 1_700_000_000_000;
   const timestamp = { time: now, logical: 0, actor: 1, counter: 1 };
@@ -130,7 +131,7 @@ function watcherOf(
       isDown: () => false,
       oneWayWriter: () => undefined,
     },
-    policies: { isInFeed: () => false },
+    policies: { isInFeed: () => isInFeed },
     replica: { current: (rowKey: string) => rows.get(rowKey) },
     plans: { of: () => ({ replicas: ['n1'], targets: ['n1'] }) },
   };
@@ -178,6 +179,12 @@ describe('the expiry watcher', () => {
         assert.ok(late >= 0 && late <= 1000, `${key} is ${late} ms late`);
       }
     }
+  });
+
+  test('reports each earlier expiry to the change feed, although they are more than its backlog takes', () => {
+    const { reported, advance } = watcherOf(Array(1500).fill(-1000), 100, true);
+    advance(5000);
+    assert.equal(reported.length, 1500);
   });
 });
 
