@@ -90,12 +90,14 @@ export interface PubSubApi {
    * replied. `isInDoubt` is true if the message may have been lost on its way to a node that it was waiting for.
    * @param kind `TOPIC_CHANNEL` or `TOPIC_SHARD`
    * @param payload read during the call only
+   * @param isRepeatedIfInDoubt the caller then publishes the message again, so its subscribers are not told of a gap
    */
   publish(
     kind: TopicKind,
     channel: ByteString,
     payload: Uint8Array,
     done: (error: CodedError | undefined, receivers: number, isInDoubt?: boolean) => void,
+    isRepeatedIfInDoubt?: boolean,
   ): void;
   /** Counts the subscribers of exactly this name, on all nodes that reply. */
   count(kind: TopicKind, name: ByteString, done: (subscribers: number) => void): void;

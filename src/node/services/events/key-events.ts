@@ -136,7 +136,7 @@ export class KeyEvents implements FamilyHandler {
 
   /** See `KeysApi.notifyKeyspaceEvent`. */
   publish(key: ByteString, event: string): void {
-    if ((this.classes & eventClassOf(event)) !== 0) this.#send(key, event, () => {});
+    if ((this.classes & eventClassOf(event)) !== 0) this.#send(key, event);
   }
 
   /** See `Collections.onFieldsExpired`. If the write fails, the fields have expired all the same, and a later one repeats this. */
@@ -146,8 +146,11 @@ export class KeyEvents implements FamilyHandler {
     if (areLast) this.publish(key, 'del');
   }
 
-  /** Publishes an event on the enabled channels. */
-  #send(key: ByteString, event: string, done: (hasArrived: boolean) => void): void {
+  /**
+   * Publishes an event on the enabled channels.
+   * @param done given if the caller repeats an event that may not have arrived
+   */
+  #send(key: ByteString, event: string, done?: (hasArrived: boolean) => void): void {
     const { pubsub } = this.#deps;
     const database = databaseOf(key);
     const own = keyInDatabase(key);
@@ -157,10 +160,13 @@ export class KeyEvents implements FamilyHandler {
     let hasArrived = true;
     const published = (error: CodedError | undefined, _receivers: number, isInDoubt = false): void => {
       hasArrived &&= error === undefined && !isInDoubt;
-      if (--left === 0) done(hasArrived);
+      if (--left === 0) done?.(hasArrived);
     };
-    if (isByKey) pubsub.publish(TOPIC_CHANNEL, `__keyspace@${database}__:${own}`, bytesOf(event), published);
-    if (isByName) pubsub.publish(TOPIC_CHANNEL, `__keyevent@${database}__:${event}`, bytesOf(own), published);
+    const isRepeated = done !== undefined;
+    if (isByKey)
+      pubsub.publish(TOPIC_CHANNEL, `__keyspace@${database}__:${own}`, bytesOf(event), published, isRepeated);
+    if (isByName)
+      pubsub.publish(TOPIC_CHANNEL, `__keyevent@${database}__:${event}`, bytesOf(own), published, isRepeated);
   }
 
   /** True if `keymiss` events are enabled. */

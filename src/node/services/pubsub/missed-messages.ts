@@ -15,7 +15,7 @@ import { TOPIC_CHANNEL, TOPIC_NODES, TOPIC_SHARD, type TopicKind } from '../../a
 /** The topic of notices. */
 export const MISSED_TOPIC: ByteString = 'missed';
 
-/** Beyond this many unconfirmed messages to one peer, one notice covers all channels. */
+/** Beyond this many unconfirmed messages to one peer, they all count as lost. */
 export const UNCONFIRMED_MAX = 65_536;
 /** Beyond this many bytes of channel names for one peer, one notice covers all channels. */
 export const MISSED_BYTES_MAX: number = 64 * 1024;
@@ -51,12 +51,10 @@ export class MissedMessages {
 
   sent(id: number, kind: TopicKind, channel: ByteString): void {
     this.#unconfirmed.set(id, noticeOf(kind, channel));
-    if (this.#unconfirmed.size <= UNCONFIRMED_MAX) return;
-    // The peer has hung for long. One notice is cheaper than keeping track of each further message.
-    this.#unconfirmed.clear();
-    this.#add(allChannels);
+    if (this.#unconfirmed.size > UNCONFIRMED_MAX) this.framesLost();
   }
 
+  /** The message has arrived, or its publisher is going to repeat it. */
   confirmed(id: number): void {
     this.#unconfirmed.delete(id);
   }

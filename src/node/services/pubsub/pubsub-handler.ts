@@ -52,7 +52,7 @@ import { hasWaitedForSlow, SLOW_WAIT_MS } from '../../cluster/peers/slow-waits.t
 import type { Groups } from '../../logged/groups.ts';
 import { DeliveryQueue } from './delivery-queue.ts';
 import { Interest, type PeerInterest } from './interest.ts';
-import { channelOfNotice, MISSED_TOPIC } from './missed-messages.ts';
+import { channelOfNotice, MISSED_TOPIC, type MissedMessages } from './missed-messages.ts';
 import { bytesOfSubscriptions, SubscriptionTable } from './subscription-table.ts';
 
 /**
@@ -84,6 +84,8 @@ interface CountRequest {
   receivers: number;
   /** True if a peer was given up that may not have received the request. */
   isInDoubt: boolean;
+  /** See `PubSubApi.publish`. */
+  readonly isRepeatedIfInDoubt: boolean;
   readonly done: (receivers: number, isInDoubt: boolean) => void;
 }
 
@@ -182,6 +184,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     channel: ByteString,
     payload: Uint8Array,
     done: (error: CodedError | undefined, receivers: number, isInDoubt?: boolean) => void,
+    isRepeatedIfInDoubt = false,
   ): void {
     const bytes = channel.length + payload.length;
     if (bytes > MESSAGE_BYTES_MAX) {
@@ -234,7 +237,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       isInDoubt = mayBeLost;
       answer();
     };
-    this.#ask(peers, bytes, ask, onCounted, (link) => this.#context.links.isNear(link));
+    this.#ask(peers, bytes, ask, onCounted, (link) => this.#context.links.isNear(link), isRepeatedIfInDoubt);
   }
 
   /** A peer that is down may have subscribers that it could not announce. */
@@ -319,6 +322,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     write: WriteRequest,
     done: CountRequest['done'],
     isAwaited: (link: Link) => boolean = () => true,
+    isRepeatedIfInDoubt = false,
   ): void {
     const id = this.#nextRequestId();
     const waiting = new Set<Link>();
@@ -341,6 +345,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       sentAt: this.#context.now(),
       receivers: 0,
       isInDoubt: false,
+      isRepeatedIfInDoubt,
       done,
     });
   }
@@ -361,12 +366,22 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     if (request.waiting.size === 0) this.#finish(id, request);
   }
 
-  /** Stops waiting for a peer whose frames may be lost. */
-  #giveUp(link: Link): void {
-    for (const [id, request] of this.#requests) {
-      request.isInDoubt ||= request.waiting.has(link);
-      this.#answered(id, request, link, 0);
-    }
+  /**
+   * Stops waiting for a peer whose frames may be lost.
+   * @param missed given if its unconfirmed messages count as lost
+   */
+  #giveUp(link: Link, missed?: MissedMessages): void {
+    const requests = [...this.#requests].filter(([, { waiting }]) => waiting.has(link));
+    for (const [id, request] of requests) this.#doubt(id, request, link);
+    // This precedes the replies, which may publish further messages.
+    missed?.framesLost();
+    for (const [id, request] of requests) this.#answered(id, request, link, 0);
+  }
+
+  /** A subscriber must keep its connection if its message is going to be repeated, or it could miss the repetition. */
+  #doubt(id: number, request: CountRequest, link: Link): void {
+    request.isInDoubt = true;
+    if (request.isRepeatedIfInDoubt) this.#interest.of(link)?.missed.confirmed(id);
   }
 
   #finish(id: number, request: CountRequest): void {
@@ -493,8 +508,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     const peer = this.#interest.of(link);
     if (peer !== undefined) this.#interest.markUnknown(peer);
     // A message is delivered at most once, so it is not sent again.
-    peer?.missed.framesLost();
-    this.#giveUp(link);
+    this.#giveUp(link, peer?.missed);
   }
 
   livenessChanged(link: Link): void {
@@ -519,8 +533,6 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   tick(now: number): void {
     const { links, limits } = this.#context;
     for (const peer of this.#interest.peers) {
-      peer.missed.tick(now, peer.link.live, limits.requestTimeoutMs);
-      this.#sendNotices(peer);
       if (peer.confirmed < this.#change && now - peer.announcedAt >= retryMs) this.#announceAll(peer);
     }
     this.#completeSubscribes();
@@ -533,8 +545,12 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
         // A peer that has announced its interest has at least one receiver.
         for (const link of request.waiting) if (this.#interest.isKnown(link)) request.receivers++;
       } else if (waitedMs < limits.requestTimeoutMs) continue;
-      else request.isInDoubt = true;
+      else for (const link of request.waiting) this.#doubt(id, request, link);
       this.#finish(id, request);
+    }
+    for (const peer of this.#interest.peers) {
+      peer.missed.tick(now, peer.link.live, limits.requestTimeoutMs);
+      this.#sendNotices(peer);
     }
   }
 

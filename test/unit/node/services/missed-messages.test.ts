@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ByteWriter, bytesOf } from '../../../../src/base/bytes.ts';
+import { EVENTS_METADATA_KEY } from '../../../../src/node/api/events.ts';
 import {
   TOPIC_CHANNEL,
   TOPIC_PATTERN,
@@ -16,6 +17,8 @@ import {
 } from '../../../../src/node/services/pubsub/missed-messages.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { advanceUntil } from '../../../support/pumped-faults.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
 
 /** The subscribers are at `n1`, and the publisher at `n2`. `heal` returns the names of the subscriptions that were told. */
 function start() {
@@ -91,6 +94,46 @@ describe('a subscriber', () => {
     cluster.pump();
     subscribe('news');
     assert.deepEqual(heal(), []);
+  });
+
+  it('of another channel is not told of a burst of messages that are only late', () => {
+    const cluster = new PumpedCluster({ nodes: 3, sites: ['a', 'b', 'c'] });
+    cluster.advance(1000);
+    const missed: string[] = [];
+    for (const name of ['busy', 'quiet']) {
+      const subscriber = { take: () => {}, onMissed: () => missed.push(name) };
+      cluster.node('n1').pubsub.subscribe(TOPIC_CHANNEL, [name], subscriber, assert.ifError);
+    }
+    cluster.pump();
+    for (let i = 0; i <= UNCONFIRMED_MAX; i++)
+      cluster.node('n2').pubsub.publish(TOPIC_CHANNEL, 'busy', bytesOf('x'), assert.ifError);
+    cluster.advance(100);
+    assert.deepEqual(missed, ['busy']);
+  });
+
+  it('keeps its connection for the repetition of an `expired` event that was lost in flight', (t) => {
+    const cluster = new PumpedCluster({ updates: OPERATIONS });
+    // A detour would carry the frame again.
+    cluster.disableDetours();
+    cluster.advance(1000);
+    cluster.node('n1').setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf('Ex')]]), assert.ifError);
+    const { client } = new PumpedClient(cluster, 'n1');
+    client.send(['SUBSCRIBE', '__keyevent@0__:expired']);
+    new PumpedClient(cluster, 'n2').askAndWait(`SET ${cluster.keyOf('n2')} 1 PX 500`);
+    const { pubsub } = cluster.node('n2');
+    const publish = pubsub.publish.bind(pubsub);
+    const holdEvent: typeof publish = (...args) => {
+      cluster.hold('n2', 'n1');
+      publish(...args);
+    };
+    t.mock.method(pubsub, 'publish', holdEvent, { times: 1 });
+    advanceUntil(cluster, () => cluster.isHeld('n2', 'n1'));
+    cluster.cut('n2', 'n1');
+    cluster.healAll();
+    cluster.releaseAll();
+    cluster.advance(8000, 50);
+    assert.deepEqual(client.closes, []);
+    assert.match(client.messages.join(), /message.*key-/);
   });
 
   it('of the Redis protocol is told by the end of its connection', () => {
