@@ -17,6 +17,7 @@ export const OUTER_THRESHOLDS: Thresholds = {
   'adapters/storage/row-table.ts': { rowsInitial: [2] },
   'adapters/storage/thread-worker.ts': { storeBytesDefault: 'unit/adapters/thread-worker' },
   'http/api/batch.ts': { concurrencyMax: [1, 2], resultCharsMax: [0, 32] },
+  'http/api/changes.ts': { pageRecordsMax: [1, 2], pageBytesMax: [1] },
   'http/api/data-api.ts': { smallBodyBytes: 'unit/http/api-transactions' },
   'http/api/list.ts': { scansMax: [1, 2], keysPerScanMax: [1, 3] },
   'http/api/request-budget.ts': { countedResponseBytesMin: [1] },

@@ -37,7 +37,8 @@ export const CHANGES_METHODS: readonly (readonly [path: string, methods: string]
 
 /** Limit on open streams. Each also counts against the server's connection limit. */
 const streamsMax = 128;
-const pageLimits = { countMax: 1000, bytesMax: 256 * 1024 };
+const pageRecordsMax = 1000;
+const pageBytesMax = 256 * 1024;
 /** An idle stream sends its cursor at this interval, in milliseconds, which also stops proxies from closing it. */
 const idleMs = 15_000;
 const noQuery = z.strictObject({});
@@ -99,7 +100,13 @@ async function follow(
     isOpen = false;
   });
   const read = (cursor: FeedRead['after'], waitMs: number): Promise<FeedPage> =>
-    node.readFeed({ ...pageLimits, after: cursor, waitMs, isWanted: () => isOpen });
+    node.readFeed({
+      countMax: pageRecordsMax,
+      bytesMax: pageBytesMax,
+      after: cursor,
+      waitMs,
+      isWanted: () => isOpen,
+    });
   // The first page decides the status. The short wait ends a search for records that the user may read.
   const first = await read(after, after === 'latest' ? 0 : 1);
 
