@@ -17,6 +17,7 @@ import { clearLoss } from '../../adapters/storage/loss-marker.ts';
 import { namesIn } from '../../adapters/storage/private-files.ts';
 import { httpAddresses } from '../../base/address.ts';
 import type { NodeApi } from '../../node/api/api.ts';
+import { isAnyAcceptedSince } from '../../node/cluster/policies/accepted-losses.ts';
 import type { Introduction } from '../../ports/cluster-check.ts';
 import type { Log } from '../../ports/log.ts';
 import { isReplaced, mayRejoin, replacementOf } from '../../topology/replacements.ts';
@@ -112,19 +113,22 @@ export function setStoreAside(config: NodeConfig, { topology }: MustRejoin, log:
   syncPath(dataDir);
 }
 
-type RejoiningNode = Pick<NodeApi, 'id' | 'topology' | 'members'>;
+type RejoiningNode = Pick<NodeApi, 'id' | 'topology' | 'members' | 'metadata'>;
 
 /**
  * Returns true if the node holds its share again, and no replica of any key is missing.
  *
- * `--force` erases the record of the replacement. The cluster has then lost data, and only the operator knows whether the old rows matter.
+ * It stays false after `--force`, which erases the record of the replacement, and after the acceptance of a lost majority. The cluster
+ * has then lost data, and only the operator knows whether the old rows matter.
  */
 export function hasRejoined(node: RejoiningNode): boolean {
   const { id, topology } = node;
+  const replacement = replacementOf(topology, id);
   return (
     topology.phase === 'steady' &&
     topology.read.has(id) &&
-    replacementOf(topology, id) !== undefined &&
+    replacement !== undefined &&
+    !isAnyAcceptedSince(node.metadata, replacement.at) &&
     node
       .members()
       .every((member) => member.live && member.epoch === topology.epoch && member.rebuildingSince === 0)

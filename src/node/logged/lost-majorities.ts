@@ -72,7 +72,7 @@ export class LostMajorities {
 
   /** See `NodeApi.acceptLoss`. */
   accept(disks: readonly LostDisk[], changeState: ChangeState, done: PolicyDone): void {
-    const { policies, log } = this.#environment.context;
+    const { policies, log, wall } = this.#environment.context;
     const awaited = this.status()?.disks ?? [];
     const isKnown = (disk: LostDisk): boolean =>
       isAccepted(policies.metadata, disk) ||
@@ -84,7 +84,7 @@ export class LostMajorities {
       return;
     }
     changeState(
-      (entries) => acceptanceOf(entries, disks),
+      (entries) => acceptanceOf(entries, disks, wall()),
       (error, change) => {
         const meaning =
           'an operator has accepted that acknowledged writes may be missing, and the groups serve what remains';

@@ -15,9 +15,12 @@ import {
   setStoreAside,
 } from '../../../src/main/process/rejoining.ts';
 import type { MemberView } from '../../../src/node/api/api.ts';
+import { acceptanceOf } from '../../../src/node/cluster/policies/accepted-losses.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { place } from '../../../src/ring/placement.ts';
 import type { Topology } from '../../../src/topology/topology.ts';
+
+const replacedAt = 1000;
 
 /** Returns what the code under test reads of a steady epoch in which n5 has been replaced. */
 function epochOf(ids: readonly string[], more: object = {}): Topology {
@@ -25,7 +28,14 @@ function epochOf(ids: readonly string[], more: object = {}): Topology {
   const read = place(undefined, members, { partitionCount: 16, replicaCount: 3 });
   const has = (id: string): boolean => ids.includes(id);
   const steady = { epoch: 9, phase: 'steady', partitionCount: 16, departedReplicas: [] };
-  return { ...steady, members, read, has, replacements: [{ machine: 'n5' }], ...more } as unknown as Topology;
+  return {
+    ...steady,
+    members,
+    read,
+    has,
+    replacements: [{ machine: 'n5', at: replacedAt }],
+    ...more,
+  } as unknown as Topology;
 }
 
 const others = ['n1', 'n2', 'n3', 'n4'];
@@ -55,9 +65,9 @@ test('it then sets the database aside, beside any earlier one', (context) => {
   );
 });
 
-test('it has rejoined only with its share, all members up and complete, and no --force since', () => {
+test('it has rejoined only with its share, all members up and complete, and no loss of data since', () => {
   const all = [...others, 'n5'];
-  const rejoined = (topology: Topology, ofFirst: object = {}): boolean => {
+  const rejoined = (topology: Topology, ofFirst: object = {}, metadata = new Map()): boolean => {
     const views = all.map((id, at) => ({
       id,
       live: true,
@@ -65,7 +75,7 @@ test('it has rejoined only with its share, all members up and complete, and no -
       rebuildingSince: 0,
       ...(at === 0 && ofFirst),
     }));
-    return hasRejoined({ id: 'n5', topology, members: () => views as MemberView[] });
+    return hasRejoined({ id: 'n5', topology, metadata, members: () => views as MemberView[] });
   };
   assert.equal(rejoined(epochOf(all)), true);
   assert.equal(rejoined(epochOf(others)), false);
@@ -73,4 +83,7 @@ test('it has rejoined only with its share, all members up and complete, and no -
   assert.equal(rejoined(epochOf(all, { replacements: [] })), false);
   for (const state of [{ live: false }, { rebuildingSince: 1 }, { epoch: 8 }])
     assert.equal(rejoined(epochOf(all), state), false, JSON.stringify(state));
+  const acceptedAt = (wall: number) => new Map(acceptanceOf(new Map(), [{ node: 'n1', id: 1 }], wall));
+  assert.equal(rejoined(epochOf(all), {}, acceptedAt(replacedAt - 1)), true);
+  assert.equal(rejoined(epochOf(all), {}, acceptedAt(replacedAt)), false);
 });
