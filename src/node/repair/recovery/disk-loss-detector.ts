@@ -269,13 +269,14 @@ export class DiskLossDetector implements FamilyHandler {
     if (!isTooFarAhead(context, timestamp)) identity.observe(timestamp);
     const missing = identity.opened.isNew ? describeEmptyDisk(peer) : describeLoss(peer, record, expected);
     loss.peerGenerationMax = Math.max(loss.peerGenerationMax, generation);
+    // This does not depend on `missing`: if storage has reported a loss, `expected` is of the new generation, and above any record.
+    if (identity.opened.isNew || this.#isReplacedDisk(peer, record)) loss.foundReplacedDisk();
     if (missing === undefined) {
       // A record of an earlier generation reveals no new loss, but shows that the member knew this node before it lost
       // data. Only a record of the current generation proves that there is nothing to recover from the member.
       if (generation === expected.generation) this.#rebuild.nothingToRecoverFrom(peer);
       return;
     }
-    if (identity.opened.isNew || this.#isReplacedDisk(peer, record)) loss.foundReplacedDisk();
     if (loss.reason === undefined) {
       this.#declareLoss(missing);
     } else if (generation >= identity.generation) {

@@ -108,7 +108,8 @@ export class DiskLoss {
     if (this.#isReplacedDisk) return;
     this.#isReplacedDisk = true;
     if (this.reason === undefined) return;
-    if (this.#context.readiness.lossId === undefined) this.#drawLossId();
+    // An old image may hold the id of an earlier loss, which an operator has accepted.
+    this.#drawLossId();
     this.#storeLossId();
     this.#events.diskReplaced();
   }

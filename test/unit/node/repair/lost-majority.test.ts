@@ -355,6 +355,57 @@ describe('a second disk that is lost', () => {
   });
 });
 
+describe('two disks of three that report a power cut', () => {
+  type Images = ReadonlyMap<string, ManualStorage['entries']>;
+
+  function imagesOf(cluster: LossCluster): Images {
+    return new Map(['n1', 'n2'].map((id) => [id, new Map(cluster.machine(id).storage.entries)]));
+  }
+
+  /** Under `interval` durability, the image of a running machine has the boot marker of a power cut. */
+  function restore(cluster: LossCluster, images: Images): void {
+    for (const id of images.keys()) cluster.kill(id);
+    cluster.storageTraits = { isLossCertain: false };
+    for (const [id, image] of images) {
+      cluster.machine(id).storage = new ManualStorage(true, new Map(image));
+      cluster.restart(id, 'the last writes may be missing');
+    }
+  }
+
+  function writeAfter(cluster: LossCluster, ms: number): void {
+    cluster.advanceClocks(ms);
+    cluster.wait(500);
+    cluster.set('n3', 'k', 'new');
+    cluster.wait(500);
+  }
+
+  for (const ageMs of [55_000, 61_000])
+    test(`are ${ageMs > 60_000 ? '' : 'not '}lost if they lack the writes of ${ageMs} ms`, () => {
+      const cluster = new LossCluster({ durability: 'interval' });
+      cluster.set('n1', 'k', 'old');
+      cluster.wait(300);
+      const images = imagesOf(cluster);
+      writeAfter(cluster, ageMs);
+      restore(cluster, images);
+      if (ageMs > 60_000) {
+        cluster.untilRefusing();
+        cluster.assertKeyRefused('k');
+        cluster.acceptAndRebuild();
+      } else cluster.assertNeverRefused();
+      assert.equal(cluster.get('n1', 'k'), 'new');
+    });
+
+  test('need a new acceptance if they are images from the time of an accepted loss', () => {
+    const cluster = afterLostWrite({ durability: 'interval' });
+    cluster.untilRefusing();
+    const images = imagesOf(cluster);
+    cluster.acceptAndRebuild();
+    writeAfter(cluster, 61_000);
+    restore(cluster, images);
+    assert.equal(cluster.untilRefusing().disks.length, 2);
+  });
+});
+
 describe('five nodes', () => {
   test('refuse only what needs a group with both lost disks', () => {
     const cluster = new LossCluster({ nodes: 5 });
