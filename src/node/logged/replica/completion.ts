@@ -25,8 +25,8 @@ export type Incompleteness = 'lacks-entries' | 'unverified';
 export class Completion {
   readonly cause: Incompleteness;
   readonly #environment: Environment;
+  readonly #group: Group;
   readonly #peers: readonly NodeId[];
-  readonly #quorum: number;
   /** The partitions that have not yet been compared with a majority of the members. */
   readonly #unfetched: Set<number>;
   /** The partitions that have not yet been compared with all members, except those whose comparison is running. */
@@ -37,8 +37,8 @@ export class Completion {
   constructor(environment: Environment, group: Group, cause: Incompleteness) {
     this.cause = cause;
     this.#environment = environment;
+    this.#group = group;
     this.#peers = group.candidates.filter((id) => id !== environment.context.self);
-    this.#quorum = group.quorum;
     this.#left = new Set(this.#peers.length === 0 ? [] : group.partitions);
     this.#unfetched = new Set(cause === 'unverified' ? [] : this.#left);
   }
@@ -59,10 +59,13 @@ export class Completion {
   advance(): void {
     const { readiness, links } = this.#environment.context;
     const live = this.#peers.filter((id) => links.isLive(id));
-    if (this.#isCancelled || !readiness.isFull || live.length + 1 < this.#quorum) return;
-    const prompt = live.filter((id) => !links.isSlow(id));
-    // The first pass leaves out slow members if a majority remains, because the node is not ready until that pass ends.
-    const peers = this.isFetched || prompt.length + 1 < this.#quorum ? live : prompt;
+    if (this.#isCancelled || !readiness.isFull || live.length + 1 < this.#group.quorum) return;
+    const hasLostData = (id: NodeId): boolean =>
+      this.#environment.inabilityOf(id, this.#group) === 'lost-data';
+    const prompt = live.filter((id) => !links.isSlow(id) && !hasLostData(id));
+    // The first pass leaves out slow members if a majority remains, because the node is not ready until that pass ends. It also leaves
+    // out those that have lost data, which refuse comparisons while any member is down.
+    const peers = this.isFetched || prompt.length + 1 < this.#group.quorum ? live : prompt;
     const due = [...this.#left].filter(
       (partition) => peers.length === this.#peers.length || this.#unfetched.has(partition),
     );

@@ -407,6 +407,22 @@ describe('two disks of three that report a power cut', () => {
 });
 
 describe('five nodes', () => {
+  test('let a replica catch up while a lost one waits for an absent member', () => {
+    const cluster = new LossCluster({ nodes: 5, replicas: 5, limits: { logBytesMax: 0 } });
+    cluster.writeWithout('n2', 'k');
+    for (let round = 0; round < 3; round++) {
+      cluster.set('n1', 'other', 'v');
+      cluster.wait(500);
+    }
+    cluster.kill('n5');
+    cluster.wipe('n1');
+    cluster.restart('n2');
+    const replica = cluster.node('n2').groups.members.replicas[0]!;
+    advanceUntil(cluster, () => !replica.isComplete);
+    advanceUntil(cluster, () => !replica.isCatchingUp);
+    assert.equal(replica.hasRows, true);
+  });
+
   test('refuse only what needs a group with both lost disks', () => {
     const cluster = new LossCluster({ nodes: 5 });
     const replicasOf = (key: string): readonly string[] => cluster.table.preferenceList(slotOf(key));
