@@ -47,7 +47,7 @@ import type { FamilyHandler } from '../../cluster/peers/handler.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import type { RecoveryContext } from './dependencies.ts';
 import { DiskLoss } from './disk-loss.ts';
-import { describeEmptyDisk, describeLoss, isReplacedDisk } from './expected-records.ts';
+import { describeEmptyDisk, describeLoss, isOldImage, isReplacedDisk } from './expected-records.ts';
 import { type PeerAnswer, PeerAnswers } from './peer-answers.ts';
 import type { Rebuild } from './rebuild.ts';
 
@@ -193,17 +193,18 @@ export class DiskLossDetector implements FamilyHandler {
   #declareLoss(reason: string, isOnlyTail = false): void {
     this.#loss.begin(reason, isOnlyTail);
     this.#listener.onLoss(isOnlyTail);
-    this.#resetExpected();
+    this.#resetExpected(isOnlyTail);
   }
 
   /**
    * Resets the expected records, since members that have not answered can only remember the state before the
    * loss.
+   * @param isOnlyTail their answers may still show that more is missing (`isOldImage`)
    */
-  #resetExpected(): void {
+  #resetExpected(isOnlyTail = false): void {
     const { identity, replica } = this.#context;
     const { generation, actor } = identity;
-    this.#answers.resetExpected({ generation, actor, reserved: 0, time: 0, logical: 0 });
+    this.#answers.resetExpected({ generation, actor, reserved: 0, time: 0, logical: 0 }, isOnlyTail);
     this.#answers.store(replica);
   }
 
@@ -269,18 +270,21 @@ export class DiskLossDetector implements FamilyHandler {
     if (!isTooFarAhead(context, timestamp)) identity.observe(timestamp);
     const missing = identity.opened.isNew ? describeEmptyDisk(peer) : describeLoss(peer, record, expected);
     loss.peerGenerationMax = Math.max(loss.peerGenerationMax, generation);
-    // This does not depend on `missing`: if storage has reported a loss, `expected` is of the new generation, and above any record.
-    if (identity.opened.isNew || this.#isReplacedDisk(peer, record)) loss.foundReplacedDisk();
     if (missing === undefined) {
       // A record of an earlier generation reveals no new loss, but shows that the member knew this node before it lost
       // data. Only a record of the current generation proves that there is nothing to recover from the member.
       if (generation === expected.generation) this.#rebuild.nothingToRecoverFrom(peer);
       return;
     }
+    const isReplaced =
+      identity.opened.isNew || isOldImage(record, expected) || this.#isReplacedDisk(peer, record);
+    if (isReplaced) loss.foundReplacedDisk();
     if (loss.reason === undefined) {
       this.#declareLoss(missing);
     } else if (generation >= identity.generation) {
       loss.raiseGeneration();
+      this.#resetExpected();
+    } else if (isReplaced) {
       this.#resetExpected();
     }
   }

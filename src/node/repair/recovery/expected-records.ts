@@ -65,19 +65,31 @@ export function isReplacedDisk(record: DiskRecord, expected: DiskRecord): boolea
   return (record.actor !== 0 && isLaterGeneration) || record.time - expected.time > lastWritesMs;
 }
 
+/**
+ * Returns true if a peer record shows that what storage reported as a power cut was the start on an image of a running machine. The
+ * expected record then has the new generation, and the time that the disk had before. After any other loss, its time is 0.
+ */
+export function isOldImage(record: DiskRecord, expected: DiskRecord): boolean {
+  const isAfterPowerCut = record.generation < expected.generation && expected.time > 0;
+  return isAfterPowerCut && record.time - expected.time > lastWritesMs;
+}
+
 /** Describes the loss that a peer record reveals, or returns undefined if it reveals none. */
 export function describeLoss(peer: NodeId, record: DiskRecord, expected: DiskRecord): string | undefined {
   // The record has no actor if this node acknowledged rows before its first progress report.
   const hasNoActor = record.actor === 0;
+  if (isOldImage(record, expected)) return describeLag(peer, record, expected);
   if (record.generation < expected.generation && !hasNoActor) return undefined;
   if (hasNoActor) {
     if (compareMarks(record, expected) <= 0) return undefined;
   } else if (record.generation > expected.generation || record.actor !== expected.actor) {
     return `${peer} has recorded a later start of this node than the disk has: the disk is an older copy, or a different disk`;
   }
-  if (record.reserved > expected.reserved || compareMarks(record, expected) > 0) {
-    const missing = formatDuration(record.time - expected.time);
-    return `the disk is ${missing} behind the last durable write that ${peer} recorded for it: it is an older copy, or lost its last writes`;
-  }
-  return undefined;
+  const isBehind = record.reserved > expected.reserved || compareMarks(record, expected) > 0;
+  return isBehind ? describeLag(peer, record, expected) : undefined;
+}
+
+function describeLag(peer: NodeId, record: DiskRecord, expected: DiskRecord): string {
+  const missing = formatDuration(record.time - expected.time);
+  return `the disk is ${missing} behind the last durable write that ${peer} recorded for it: it is an older copy, or lost its last writes`;
 }

@@ -96,10 +96,14 @@ export class PeerAnswers {
   /**
    * Resets the expected records after a loss. Members that have not answered can only remember the state
    * before it.
+   * @param keepsTimes each member's expected time stays as it is
    */
-  resetExpected(record: DiskRecord): void {
+  resetExpected(record: DiskRecord, keepsTimes: boolean): void {
     this.#initial = record;
-    for (const answer of this.#answers.values()) if (!answer.hasAnswered) answer.expected = record;
+    for (const answer of this.#answers.values()) {
+      if (answer.expected === undefined) continue;
+      answer.expected = keepsTimes ? { ...record, time: answer.expected.time } : record;
+    }
   }
 
   /** Stores which members have answered. Only then may their records advance. */

@@ -220,7 +220,7 @@ describe('the replies to a disk check', () => {
     assert.deepEqual([next.get('a')!.expected?.time, next.get('b')!.expected?.time], [99, 10]);
 
     const renewed = { ...past, generation: 2, reserved: 0, time: 0 };
-    answers.resetExpected(renewed);
+    answers.resetExpected(renewed, false);
     answers.setMembers([link('b'), link('c')]);
     assert.deepEqual([answers.get('b')!.expected, answers.get('c')!.expected], [renewed, renewed]);
   });

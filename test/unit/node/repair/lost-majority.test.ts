@@ -379,21 +379,50 @@ describe('two disks of three that report a power cut', () => {
     cluster.wait(500);
   }
 
-  for (const ageMs of [55_000, 61_000])
-    test(`are ${ageMs > 60_000 ? '' : 'not '}lost if they lack the writes of ${ageMs} ms`, () => {
-      const cluster = new LossCluster({ durability: 'interval' });
-      cluster.set('n1', 'k', 'old');
-      cluster.wait(300);
-      const images = imagesOf(cluster);
-      writeAfter(cluster, ageMs);
-      restore(cluster, images);
-      if (ageMs > 60_000) {
-        cluster.untilRefusing();
-        cluster.assertKeyRefused('k');
-        cluster.acceptAndRebuild();
-      } else cluster.assertNeverRefused();
-      assert.equal(cluster.get('n1', 'k'), 'new');
-    });
+  for (const isLost of [false, true])
+    for (const isLate of [false, true]) {
+      const ageMs = isLost ? 61_000 : 55_000;
+      test(`are ${isLost ? '' : 'not '}lost if ${ageMs} ms behind${isLate ? ', also after a restart without the survivor' : ''}`, () => {
+        const cluster = new LossCluster({ durability: 'interval' });
+        cluster.set('n1', 'k', 'old');
+        cluster.wait(300);
+        const images = imagesOf(cluster);
+        writeAfter(cluster, ageMs);
+        if (isLate) cluster.kill('n3');
+        restore(cluster, images);
+        if (isLate) {
+          cluster.wait(1500);
+          cluster.reboot('n1');
+          cluster.reboot('n2', 'the last writes may be missing');
+          cluster.restart('n3');
+        }
+        if (isLost) {
+          cluster.untilRefusing();
+          cluster.assertKeyRefused('k');
+          cluster.acceptAndRebuild();
+        } else cluster.assertNeverRefused();
+        assert.equal(cluster.get('n1', 'k'), 'new');
+      });
+    }
+
+  test('count as one loss each, although a member answers only after a further restart', () => {
+    const cluster = new LossCluster({ nodes: 5, durability: 'interval' });
+    const key = cluster.keyOf('n1');
+    cluster.set('n1', key, 'old');
+    cluster.wait(300);
+    const image = new Map([...imagesOf(cluster)].slice(0, 1));
+    writeAfter(cluster, 61_000);
+    cluster.set('n1', key, 'new');
+    cluster.wait(500);
+    cluster.kill('n5');
+    restore(cluster, image);
+    cluster.wait(1500);
+    const { generation } = cluster.node('n1').groups.environment.context.identity;
+    cluster.reboot('n1');
+    cluster.restart('n5');
+    cluster.untilRebuilt();
+    assert.equal(cluster.node('n1').groups.environment.context.identity.generation, generation);
+  });
 
   test('need a new acceptance if they are images from the time of an accepted loss', () => {
     const cluster = afterLostWrite({ durability: 'interval' });
