@@ -135,14 +135,18 @@ export function hasRejoined(node: RejoiningNode): boolean {
   );
 }
 
+/** Returns the old databases of the latest replacement. One from before it may have been kept for the operator. */
+export function supersededStoresOf(config: Pick<NodeConfig, 'dataDir'>, replacedAt: number): string[] {
+  return oldStoresOf(config).filter((path) => Number(path.slice(path.lastIndexOf('-') + 1)) >= replacedAt);
+}
+
 /** Deletes the old databases once the node has rejoined. Call it at each start. Returns a function that stops the wait. */
 export function deleteOldStoresLater(config: NodeConfig, node: RejoiningNode, log: Log): () => void {
-  const paths = oldStoresOf(config);
-  if (paths.length === 0) return () => {};
+  if (oldStoresOf(config).length === 0) return () => {};
   const timer = setInterval(() => {
     if (!hasRejoined(node)) return;
     clearInterval(timer);
-    for (const path of paths) {
+    for (const path of supersededStoresOf(config, replacementOf(node.topology, node.id)!.at)) {
       rm(path, { recursive: true, force: true }).then(
         () => log.write('info', 'old-store-deleted', { path }),
         (error: unknown) => log.write('warn', 'old-store-not-deleted', { path, reason: String(error) }),

@@ -13,6 +13,7 @@ import {
   oldStoresOf,
   rejoinObstacleOf,
   setStoreAside,
+  supersededStoresOf,
 } from '../../../src/main/process/rejoining.ts';
 import type { MemberView } from '../../../src/node/api/api.ts';
 import { acceptanceOf } from '../../../src/node/cluster/policies/accepted-losses.ts';
@@ -62,6 +63,12 @@ test('it then sets the database aside, beside any earlier one', (context) => {
   assert.deepEqual(
     oldStoresOf(config).map((path) => readdirSync(path)),
     [['rows'], ['rows']],
+  );
+  // The earlier one may be the last copy of keys that the cluster has lost.
+  assert.equal(supersededStoresOf(config, 1).length, 2);
+  assert.deepEqual(
+    supersededStoresOf(config, 2),
+    oldStoresOf(config).filter((path) => !path.endsWith('-1')),
   );
 });
 
