@@ -9,7 +9,7 @@ import { describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { DURE, run } from '../support/process.ts';
 import type { Nodes } from './nodes.ts';
-import { PREVIOUS_RELEASE, installReleased } from './package.ts';
+import { installReleased, PREVIOUS_RELEASE } from './package.ts';
 import { temporaryNodes } from './stored.ts';
 
 function assertKept(released: readonly string[], present: readonly string[], example: string): void {

@@ -14,7 +14,7 @@ import { DURE } from '../support/process.ts';
 import { until } from '../support/wait.ts';
 import { Load } from './load.ts';
 import { Nodes } from './nodes.ts';
-import { PREVIOUS_RELEASE, installReleased } from './package.ts';
+import { installReleased, PREVIOUS_RELEASE } from './package.ts';
 
 const names = ['n1', 'n2', 'n3'];
 
