@@ -6,13 +6,15 @@
  *
  * The name describes the file, so a listing gives the archive's ranges, and there is no index that two writers could disagree on.
  * Their segments only overlap. The header repeats the description, which puts it under the checksum.
+ *
+ * In format 1, the header's JSON is encoded in UTF-8 twice: as a byte string, and again as a RESP string.
  */
 
 import { hash } from 'node:crypto';
 import { promisify } from 'node:util';
 import { constants, zstdCompress, zstdDecompress } from 'node:zlib';
 import { z } from 'zod';
-import { ByteWriter, utf8ByteString } from '../../base/bytes.ts';
+import { ByteWriter, displayText, utf8ByteString, utf8Text } from '../../base/bytes.ts';
 import type { FeedRecord } from '../../node/api/changes.ts';
 import { encodeReply } from '../../resp/encoder.ts';
 import { ReplyParser } from '../../resp/reply-parser.ts';
@@ -116,7 +118,7 @@ export async function readSegment(store: ObjectStore, segment: Segment): Promise
   const file = (await concatenated(readVerified(store, segment), segment.bytes))!;
   const parser = new ReplyParser();
   parser.push(await promisify(zstdDecompress)(file, { maxOutputLength: contentBytesMax }));
-  const header = headerSchema.safeParse(parseJson(Buffer.from(parser.next() as Uint8Array).toString())).data;
+  const header = headerSchema.safeParse(parseJson(displayText(utf8Text(parser.next() as Uint8Array)))).data;
   if (header !== undefined && header.format > format)
     throw new TransferError(`${path} has format ${header.format}, which needs a newer version of Dure`);
   const coverage = coverageSchema.safeParse(header?.coverage).data;
