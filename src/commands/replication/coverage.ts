@@ -6,7 +6,7 @@ import type { NodeApi } from '../../node/api/api.ts';
 import type { FeedStatus } from '../../node/api/changes.ts';
 import { isCovered } from '../../node/cluster/policies/feed-setting.ts';
 import { isLinearizablePolicy } from '../../policy/policy.ts';
-import { databasePrefix } from '../../ring/databases.ts';
+import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
 import type { SnapshotKey } from '../../rows/snapshot-key.ts';
 import type { ServerContext } from '../server/server-context.ts';
 
@@ -37,14 +37,20 @@ export function coverageOf(node: NodeApi, { prefixes }: FeedStatus): (key: Snaps
 }
 
 /** Names the keys that a replica lacks, or returns undefined if it has all. */
-export function describeLeftOut({ prefixes, uncovered }: FeedStatus): string | undefined {
+export function describeLeftOut({
+  prefixes,
+  uncovered,
+}: Pick<FeedStatus, 'prefixes' | 'uncovered'>): string | undefined {
   const parts = [
-    ...(prefixes.length > 0 ? [`outside the prefixes ${listOf(prefixes)}`] : []),
-    ...(uncovered.length > 0 ? [`under the policies of the prefixes ${listOf(uncovered)}`] : []),
+    ...(prefixes.length > 0 ? [`outside the prefixes ${prefixes.map(quotedKey).join(' ')}`] : []),
+    ...(uncovered.length > 0
+      ? [`under the policies of the prefixes ${uncovered.map(policyPrefixText).join(' ')}`]
+      : []),
   ];
   return parts.length === 0 ? undefined : `the keys ${parts.join(', and those ')}`;
 }
 
-function listOf(prefixes: readonly ByteString[]): string {
-  return prefixes.map(quotedKey).join(' ');
+function policyPrefixText(stored: ByteString): string {
+  const database = databaseOf(stored);
+  return `${quotedKey(keyInDatabase(stored))}${database === 0 ? '' : ` (database ${database})`}`;
 }
