@@ -69,7 +69,7 @@ export class Archiver {
       if (changes.generation === live.state.generation)
         return new Archiver(store, live, changes.after, false, options);
       throw new FeedGap(
-        `the archive of changes has a gap: the change feed has begun again since backup ${id}, as after "dure changes disable"`,
+        `the archive of changes has a gap: the change feed has begun again since backup ${id}, as after "dure changes disable", a change of its prefixes, or an accepted loss`,
       );
     }
     throw new NoBaseBackup(
