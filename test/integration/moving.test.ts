@@ -36,7 +36,7 @@ describe('a change of address', () => {
       await nodes.stop('n1', 'n2', 'n3');
       const joined = [nodes.start('n2', nodes.at(4, 3)), nodes.start('n3', nodes.at(5, 3))];
       await Promise.all(joined.map((each) => each.waitForOutput(/node-ready/)));
-      nodes.start('n1', nodes.at(3));
+      nodes.start('n1', { ...nodes.at(3), standalone: false });
       await nodes.steady(3, 4, 5);
       assert.equal(await nodes.ask(5, 'INCR', 'key'), 8);
       await slotsName(nodes, 4, 3, 5);
@@ -75,7 +75,7 @@ describe('a change of address', () => {
 
     await test.test('a member that was down finds the others, which have moved meanwhile', async () => {
       await nodes.stop('n1', 'n2', 'n3');
-      nodes.start('n1', nodes.at(0));
+      nodes.start('n1', { ...nodes.at(0), standalone: false });
       nodes.start('n2', nodes.at(1, 0));
       const isConnected = async () => (await nodes.topology(1)).members[0]!.live === true;
       await nodes.until(isConnected, 'n2 reaches n1');
@@ -104,7 +104,7 @@ describe('a change of address', () => {
     await nodes.steady(0, 1);
     await nodes.ask(0, 'SET', 'key', '7');
     await nodes.stop('n1', 'n2');
-    nodes.start('n1', { ...nodes.at(3), host: 'localhost', insecure: false });
+    nodes.start('n1', { ...nodes.at(3), host: 'localhost', insecure: false, standalone: false });
     nodes.start('n2', { ...nodes.at(4, 3), host: 'localhost' });
     await nodes.steady(3, 4);
     assert.equal(await nodes.ask(4, 'INCR', 'key'), 8);
