@@ -251,7 +251,8 @@ export class LocalScans {
       wanted,
       end,
     };
-    if (this.indexes.has(slot)) this.#scanIndex(state);
+    // An index answers at once, so a caller that asks for page after page would otherwise block the event loop.
+    if (this.indexes.has(slot)) this.#later(() => this.#scanIndex(state));
     else this.#scanPage(state, slotStart(slot));
   }
 

@@ -224,3 +224,28 @@ test('an index is built again once storage has been reopened', () => {
   world.scans.indexes.storageReopened();
   assert.equal(world.list(10).length, 1000);
 });
+
+test('a caller that asks for page after page, as KEYS does, gets one for each event-loop iteration', () => {
+  const world = new World(keysOf('{a}', 20_000));
+  world.list(1000);
+  let pages = 0;
+  const scanFrom = (cursor: number): void =>
+    world.scans.scan(
+      cursor,
+      SLOT_COUNT,
+      1000,
+      () => true,
+      (error, next) => {
+        assert.ifError(error);
+        pages++;
+        if (next < end) scanFrom(next);
+      },
+    );
+  scanFrom(0);
+  let pagesAtOnceMax = pages;
+  // Stop before the end of the index, because the page behind it is read from storage.
+  for (let before = pages; pages < 19 && world.step(); before = pages)
+    pagesAtOnceMax = Math.max(pagesAtOnceMax, pages - before);
+  assert.equal(pagesAtOnceMax, 1);
+  assert.equal(pages, 19);
+});
