@@ -106,7 +106,8 @@ class TrieNode {
   }
 
   get memoryBytes(): number {
-    return this.bytes === 0 ? 0 : bucketOverheadBytes + Math.max(bucketBytes, this.bytes);
+    const bufferBytes = this.records?.bytes.length ?? bucketBytes;
+    return this.bytes === 0 ? 0 : bucketOverheadBytes + Math.max(bufferBytes, this.bytes);
   }
 }
 

@@ -2,14 +2,16 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { ByteWriter } from '../../../../src/base/bytes.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import { LocalScans } from '../../../../src/node/services/keyspace/local-scans.ts';
+import { SlotIndex, scanPositionOf } from '../../../../src/node/services/keyspace/slot-index.ts';
 import { LOG_SILENT } from '../../../../src/ports/log.ts';
 import { Replica } from '../../../../src/replica/replica.ts';
 import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
-import { encodeRow, KIND_STRING } from '../../../../src/rows/row.ts';
+import { encodeRow, KIND_STRING, ROW_HEADER_BYTES } from '../../../../src/rows/row.ts';
 import { ManualStorage } from '../../../support/manual-storage.ts';
 
 const time = 1_700_000_000_000;
@@ -248,4 +250,13 @@ test('a caller that asks for page after page, as KEYS does, gets one for each ev
     pagesAtOnceMax = Math.max(pagesAtOnceMax, pages - before);
   assert.equal(pagesAtOnceMax, 1);
   assert.equal(pages, 19);
+});
+
+test('an index counts the whole buffer that a long key has made grow', (t) => {
+  const rowKey = rowKeyOf('k'.repeat(5000));
+  const index = new SlotIndex(scanPositionOf(rowKey));
+  const write = t.mock.method(ByteWriter.prototype, 'rawText');
+  index.add(rowKey, new Uint8Array(ROW_HEADER_BYTES));
+  const { bytes } = write.mock.calls[0]!.this as ByteWriter;
+  assert.ok(index.memoryBytes > bytes.length, `${index.memoryBytes} for a buffer of ${bytes.length}`);
 });
