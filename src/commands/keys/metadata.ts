@@ -205,7 +205,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
     syntax: 'cursor [MATCH pattern] [COUNT count] [TYPE type]',
     order: 'barrier',
     differs:
-      'Scans the whole cluster. A cursor is valid on any node and does not expire. A key that exists throughout the scan is returned at least once. `COUNT` is capped at 10,000, negative cursors are invalid, and a pattern is limited to 1024 bytes. A cluster client that scans every master receives each key from each of them, so scan with a non-cluster client on any one node.',
+      'Scans the whole cluster. A cursor is valid on any node and does not expire. A key that exists throughout the scan is returned at least once. `COUNT` is capped at 10,000, negative cursors are invalid, and a pattern is limited to 1024 bytes. Some [cluster clients](../coding/connecting.md#counting-and-listing-keys) get a key more than once.',
   },
   {
     name: 'keys',
@@ -218,7 +218,7 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
     syntax: 'pattern',
     order: 'barrier',
     differs:
-      'Scans the whole cluster from any node, so a cluster client that queries every master receives each key from each of them. More than 1,000,000 matches is an error: use `SCAN`. A pattern is limited to 1024 bytes.',
+      'Scans the whole cluster from any node; see [cluster clients](../coding/connecting.md#counting-and-listing-keys). More than 1,000,000 matches, or a reply of over 96 MiB, is an error: use `SCAN`. A pattern is limited to 1024 bytes.',
   },
   {
     name: 'randomkey',

@@ -11,6 +11,7 @@ import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { matchesAll, matchesGlob, PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import type { CountDone, ScanDone, ScanEntry, ScanPage } from '../../node/api/api.ts';
+import { ChunkWriter, LONG_REPLY_BYTES_MAX, replyTooLongError } from '../../resp/long-reply.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import { databaseSlot, keyInDatabase } from '../../ring/databases.ts';
 import { POSITIONS_PER_SLOT, SLOT_COUNT, slotOf } from '../../ring/slots.ts';
@@ -126,6 +127,32 @@ function scanPages(
   scanNext();
 }
 
+/** The keys of a reply, encoded as they arrive. As values, a million of them would fill a heap of 256 MiB. */
+class KeyList {
+  readonly #encoded = new ChunkWriter();
+  count = 0;
+
+  add(key: ByteString): void {
+    this.#encoded.value(bytesOf(key));
+    this.count++;
+  }
+
+  get isTooLong(): boolean {
+    return this.#encoded.length > LONG_REPLY_BYTES_MAX;
+  }
+
+  replyTo(call: Call): void {
+    if (this.isTooLong) {
+      call.fail(replyTooLongError(LONG_REPLY_BYTES_MAX));
+      return;
+    }
+    const reply = new ChunkWriter();
+    reply.header('array', this.count);
+    reply.nested(this.#encoded.end());
+    call.reply(reply.end());
+  }
+}
+
 function keys(call: Call): void {
   const pattern = patternOf(call.args[1]!);
   if (isKeylessFor(call)) {
@@ -133,21 +160,21 @@ function keys(call: Call): void {
     return;
   }
   const all = matchesAll(pattern);
-  const found: Uint8Array[] = [];
+  const found = new KeyList();
   scanPages(
     call,
     0,
     (page) => {
       for (const entry of page.entries) {
         const key = keyInDatabase(entry.key);
-        if ((all || matchesGlob(pattern, key)) && call.session.account.canSeeKey(key))
-          found.push(bytesOf(key));
+        if ((all || matchesGlob(pattern, key)) && call.session.account.canSeeKey(key)) found.add(key);
       }
-      return found.length > keysMax;
+      return found.count > keysMax || found.isTooLong;
     },
     (error) => {
       if (error !== undefined) call.fail(error);
-      else call.reply(found.length > keysMax ? errorKeys : found);
+      else if (found.count > keysMax) call.reply(errorKeys);
+      else found.replyTo(call);
     },
   );
 }
@@ -208,7 +235,7 @@ function getkeysinslot(call: Call): void {
   const slot = slotArgument(call);
   const requested = clampedIntegerOf(call.args[3]!);
   if (slot < 0 || slot >= SLOT_COUNT || requested < 0) refuse(errorSlotOrCount);
-  const found: Uint8Array[] = [];
+  const found = new KeyList();
   const limit = Math.min(requested, keysMax);
   scanPages(
     call,
@@ -218,14 +245,15 @@ function getkeysinslot(call: Call): void {
       for (const { key } of page.entries) {
         const name = keyInDatabase(key);
         const isVisible = slotOf(key) === slot && call.session.account.canSeeKey(name);
-        if (isVisible && found.length < limit) found.push(bytesOf(name));
+        if (isVisible && found.count < limit) found.add(name);
         if (slotOf(key) > slot) past = true;
       }
-      return past || found.length >= limit || page.cursor >= (slot + 1) * POSITIONS_PER_SLOT;
+      const isFull = found.count >= limit || found.isTooLong;
+      return past || isFull || page.cursor >= (slot + 1) * POSITIONS_PER_SLOT;
     },
     (error) => {
       if (error !== undefined) call.fail(error);
-      else call.reply(found);
+      else found.replyTo(call);
     },
   );
 }

@@ -6,7 +6,6 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { NodeApi, RequestOptions, ScanDone } from '../../node/api/api.ts';
-import { databaseSlot } from '../../ring/databases.ts';
 import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../ring/slots.ts';
 import { rowExpireAt } from '../../rows/row.ts';
 import { withoutValue } from '../session/option-variants.ts';
@@ -34,9 +33,14 @@ export interface KeyStats {
 
 /** Up to this many keys are read in full. */
 const keysMax = 200;
-/** Otherwise the sample is `keysPerPosition` keys from each of this many random ring positions. */
+/**
+ * Otherwise the sample of database 0 is `keysPerPosition` keys from each of this many random slots. That of another database is its
+ * first `keysMax` keys: they are in the order of their hashes, and each further position could cost a pass over the whole database.
+ */
 const samplePositions = 8;
 const keysPerPosition = 25;
+/** Clients wait for INFO when they connect, so a sample ends with the keys found in this time. A pass that it began serves the next. */
+const sampleMsMax = 1000;
 
 /** Samples a database, skipping keys that cannot be read. @param keys the number of keys in the database */
 export function sampleKeys(
@@ -46,25 +50,25 @@ export function sampleKeys(
   database = 0,
 ): void {
   const { node, server } = sources;
-  const isExact = keys <= keysMax;
+  const isFromStart = keys <= keysMax || database > 0;
+  const deadline = node.monotonic() + sampleMsMax;
   const found = new Set<ByteString>();
   let left = samplePositions;
   const scanFrom = (cursor: number): void => {
     const onPage: ScanDone = (error, page) => {
       for (const { key } of page?.entries ?? []) found.add(key);
-      const isEnough = isExact ? page?.cursor === 0 || found.size > keysMax : --left === 0;
-      if (error !== undefined || isEnough) readAll(sources, keys, [...found], done);
-      else scanFrom(isExact ? page!.cursor : randomCursor());
+      const isEnough = isFromStart ? page?.cursor === 0 || found.size >= keysMax : --left === 0;
+      if (error !== undefined || isEnough || node.monotonic() >= deadline)
+        readAll(sources, keys, [...found], done);
+      else scanFrom(isFromStart ? page!.cursor : randomCursor());
     };
-    node.scan(cursor, isExact ? keysMax : keysPerPosition, statisticsOptions(node), onPage, database);
+    const options = { ...statisticsOptions(node), timeoutMs: deadline - node.monotonic() };
+    node.scan(cursor, isFromStart ? keysMax : keysPerPosition, options, onPage, database);
   };
-  const randomCursor = (): number => {
-    const part = server.random.u32();
-    if (database > 0) return databaseSlot(database) * POSITIONS_PER_SLOT + part;
-    return Math.floor((part / 2 ** 32) * SLOT_COUNT) * POSITIONS_PER_SLOT;
-  };
+  const randomCursor = (): number =>
+    Math.floor((server.random.u32() / 2 ** 32) * SLOT_COUNT) * POSITIONS_PER_SLOT;
   if (keys === 0) readAll(sources, keys, [], done);
-  else scanFrom(isExact ? 0 : randomCursor());
+  else scanFrom(isFromStart ? 0 : randomCursor());
 }
 
 function readAll(
