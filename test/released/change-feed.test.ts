@@ -6,7 +6,7 @@ import { before, describe, it } from 'node:test';
 import { DURE, run } from '../support/process.ts';
 import { type FeedCluster, readManifest, releasesWith } from './manifest.ts';
 import { type Release, unpack } from './package.ts';
-import { replay, temporaryNodes } from './stored.ts';
+import { checkPolicies, replay, temporaryNodes } from './stored.ts';
 
 function testCluster(release: Release, stored: FeedCluster): void {
   const { directory, nodes } = temporaryNodes(stored);
@@ -55,9 +55,10 @@ function testArchive(release: Release, { archive, settings, stateReads }: FeedCl
   it('restores the state before a FLUSHALL, with the renamed hash of 27 MB', async () => {
     await restore('--at', archive.flushId, '--policies', '--functions', '--users');
     await replay(nodes, 'new', archive.beforeFlush);
-    // A backup has no settings.
-    const inBackup = stateReads.filter(({ words }) => words[0] !== 'CONFIG');
+    // A backup has no settings, and a restored policy gets a new time.
+    const inBackup = stateReads.filter(({ words }) => !['CONFIG', 'DURE.POLICY'].includes(words[0]!));
     await replay(nodes, 'new', inBackup);
+    await checkPolicies(nodes, 'new', { 'cart:': 'PA/EC SIBLINGS' });
   });
 
   it('restores the latest state', async () => {
