@@ -273,7 +273,7 @@ export class CallRouter implements CallHost {
     if (this.#calls.delete(call)) this.#countWrite(call.operation, -1);
     this.#waiting.delete(call);
     this.#releaseId(call);
-    if (error !== undefined) this.counters.failures += 1;
+    if (error !== undefined && error.code !== call.operation.handledCode) this.counters.failures += 1;
     else this.counters.latency.record(now() - call.startedAt);
     if (this.#calls.size === 0) this.#onIdle?.();
   }

@@ -34,6 +34,8 @@ export interface Operation<T> {
   readonly spread?: Spread | undefined;
   /** True if it is sent with a request id, which makes a retry safe. */
   readonly takesId?: boolean;
+  /** The code of an error that the caller handles with another operation, and that therefore counts as no failure. */
+  readonly handledCode?: string;
   /**
    * Parses the reply.
    * @throws DureError if the reply is malformed

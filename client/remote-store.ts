@@ -57,7 +57,7 @@ export class RemoteStore implements Store {
     try {
       const operation = getOperation(consistency, key);
       const spread = this.#router.spreadOf(consistency, key, operation.slot);
-      return await this.#router.call({ ...operation, spread }, options);
+      return await this.#router.call({ ...operation, spread, handledCode: 'WRONGTYPE' }, options);
     } catch (error) {
       if (!(error instanceof DureError) || error.code !== 'WRONGTYPE') throw error;
       // The key holds a collection, which DURE.GET returns as JSON.
