@@ -18,7 +18,7 @@ const password = 'open-sesame';
 function documentedRules(title: string): string[][] {
   const row = textOf('docs/operating/users.md')
     .split('\n')
-    .find((line) => line.startsWith(`| ${title}`));
+    .find((line) => line.startsWith(`| ${title} |`) || line.startsWith(`| ${title}(`));
   return [...row!.matchAll(/\| `(\+.*?)` (?=\|)/g)].map(([, rules]) =>
     rules!.replaceAll('\\|', '|').split(' '),
   );

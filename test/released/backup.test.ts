@@ -39,7 +39,7 @@ function testBackups(release: Release): void {
   });
 
   it('restore from the full backup, replacing the later data', async () => {
-    await dure('restore', location, '--backup', full, '--replace', ...atNode());
+    await dure('restore', location, '--backup', full, '--replace', '--allow-other-cluster', ...atNode());
     await readByRedis(nodes, 'new', cluster.entries);
     await replay(nodes, 'new', cluster.reads!);
   });
