@@ -627,7 +627,7 @@ const outcomes: readonly Outcome[] = ['fail', 'unknown', 'none'];
 export function writeError(writer: ByteWriter, error: CodedError): void {
   writer.u8(codes.indexOf(error.code));
   writer.u8(outcomes.indexOf(error.outcome));
-  writer.text(utf8ByteString(escapeControls(error.message.slice(0, 1000))));
+  writer.text(utf8ByteString(escapeControls(error.message).slice(0, 1000)));
 }
 
 export function readError(reader: ByteReader): CodedError {

@@ -226,12 +226,12 @@ describe('errors', () => {
     }
   });
 
-  test('a long or non-ASCII message is truncated and sanitised, and unknown codes decode as a protocol error', () => {
+  test('a long message is truncated, its control characters are escaped, and unknown codes decode as a protocol error', () => {
     const writer = new ByteWriter();
     writeError(writer, new CodedError('invalid', 'none', `두레\n${'x'.repeat(70_000)}`));
     const read = readError(new ByteReader(writer.view()));
     assert.equal(read.message.length, 1000);
-    assert.ok(read.message.startsWith('???x'));
+    assert.ok(read.message.startsWith('두레\\u000ax'));
     const odd = readError(new ByteReader(new Uint8Array([250, 250, 0, 0])));
     assert.deepEqual([odd.code, odd.outcome], ['protocol', 'unknown']);
   });
