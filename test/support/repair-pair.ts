@@ -73,6 +73,7 @@ export class Side {
       n: 2,
       limits: NODE_LIMITS_DEFAULT,
       replica: this.replica,
+      readiness: { mayBeCompared: () => true },
       identity: { hlc: { time: 0 }, observe: () => undefined, offset: new TimestampOffset(), generation: 0 },
       inFlight: { unanswered: 0 },
       counters: { rowsRefusedClock: 0 },

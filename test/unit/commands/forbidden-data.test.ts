@@ -190,6 +190,9 @@ class World {
 
   /** Returns all that a new connection of the user receives. @param listens it stays open while other users work */
   talk(user: string, commands: readonly Words[], listens = false): string {
+    // SYNC refuses a key with siblings.
+    if (commands.at(-1)![0] === 'SYNC')
+      this.administer(wordsOf(`SELECT ${OTHER_DATABASE};DEL db5name-siblings:1;SELECT 0`));
     const client = this.#connect(user);
     const replies = commands.map((words) => this.#ask(client, words));
     if (listens) {

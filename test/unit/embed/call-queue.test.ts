@@ -17,6 +17,7 @@ function fixture() {
   const node = {
     replicas: 3,
     roundTripMs: 0,
+    onMetadata: () => {},
     policyOf: () => ({ r: 2, w: 2, strict: false }),
     write: (key: string, _body: unknown, _request: unknown, done: WriteDone) => {
       if (key === 'throws') throw new RangeError('a fault in the node');

@@ -24,6 +24,7 @@ function fixture(script: Script, strict = false, options: Partial<LocalStoreOpti
   const node = {
     replicas: 3,
     roundTripMs: 0,
+    onMetadata: () => {},
     wall: () => 1_000_000,
     policyOf: () => ({ r: 2, w: 2, strict }),
     readNow: () => undefined,

@@ -283,7 +283,7 @@ describe('a starting node', () => {
     await withHttpApi(
       async ({ port }) => {
         const members = [memberOf(1)];
-        const config = configOf({ members });
+        const config = configOf({ members, standalone: false });
         node.topology = epochOf(5, [1, 2]);
         // The cluster grew from one node to two. This node loses its disk while the other is down.
         const grown = epochOf(5, [1, 2]);
@@ -315,7 +315,7 @@ describe('a starting node', () => {
   });
 
   it('starts at a new address, unless a node with its id answers at the recorded one', async () => {
-    const config = configOf({ members: [{ ...memberOf(1), peerPort: 9 }] });
+    const config = configOf({ members: [{ ...memberOf(1), peerPort: 9 }], standalone: false });
     assert.equal((await find(config, storageWith(epochOf(4, [1, 2]))))!.epoch, 4);
     await withHttpApi(async ({ port }) => {
       const stored = withAddresses(epochOf(4, [1, 2]), [memberOf(1, port)]);

@@ -91,7 +91,7 @@ describe('SiblingMonitor', () => {
     assert.equal(prefixOf(rowKeyOf('short')), 'short');
     assert.equal(prefixOf(rowKeyOf('x'.repeat(1000))), `${'x'.repeat(16)}…`);
     assert.equal(prefixOf(rowKeyOf(`${'x'.repeat(40)}:1`)), `${'x'.repeat(16)}…`);
-    assert.equal(prefixOf(rowKeyOf('a\r\n\x00\xff:k')), 'a????:');
+    assert.equal(prefixOf(rowKeyOf('a\r\n\x00\xff:k')), String.raw`a\x0d\x0a\x00\xff:`);
     assert.equal(prefixOf(rowKeyOf('')), '');
   });
 });
