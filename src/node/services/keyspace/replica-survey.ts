@@ -48,11 +48,17 @@ function compareReports(a: Report, b: Report): number {
   );
 }
 
-/** Returns those that are up to date. The reports are not simultaneous, so under load one that keeps up need not have the highest log. */
-function currentAmong(reports: readonly Report[]): Report[] {
-  const isHighest = ({ reach }: Report): boolean =>
-    reports.every((other) => comparePositions(reach, other.reach) >= 0);
-  return reports.filter((report) => report.hasRows && (report.keepsUp || isHighest(report)));
+/**
+ * Returns those that are up to date. A log has every committed entry if it is the highest of some quorum. A replica's own belief that it
+ * keeps up is not enough, because one that is catching up after a network partition may not know of the later entries yet. The reports
+ * are not simultaneous, so under load one that keeps up need not have the highest log of all.
+ */
+export function currentAmong<Each extends LogProgress>(reports: readonly Each[], quorum: number): Each[] {
+  return reports.filter(({ reach, hasRows, keepsUp }) => {
+    const covered = reports.filter((other) => comparePositions(reach, other.reach) >= 0);
+    const coversQuorum = covered.filter(({ isVoter }) => isVoter).length >= quorum;
+    return hasRows && coversQuorum && (keepsUp || covered.length === reports.length);
+  });
 }
 
 export class ReplicaSurvey extends InFlightRequest {
@@ -133,7 +139,7 @@ export class ReplicaSurvey extends InFlightRequest {
     const ranking = new Map<number, ReadonlyMap<NodeId, number>>();
     for (const { group, quorum } of this.#needs) {
       const reports = this.#reportsOf(group);
-      const current = currentAmong(reports);
+      const current = currentAmong(reports, quorum);
       const voters = reports.filter(({ isVoter }) => isVoter).length;
       if (quorum > 0 && (voters < quorum || current.length === 0)) {
         const have = current.length === 0 ? 0 : voters;
