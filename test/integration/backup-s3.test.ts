@@ -98,7 +98,12 @@ describe('backups in S3', { skip: skipWithout('weed') }, () => {
     server.refusal = ({ headers }) =>
       !headers.host!.startsWith(`${BUCKET}.${DOMAIN}:`) && [403, 'SecondLevelDomainForbidden'];
     const openWith = async (...flags: string[]): Promise<ObjectStore> => {
-      const words = ['--s3-endpoint', server.endpoint.replace('127.0.0.1', DOMAIN), ...flags];
+      const words = [
+        '--s3-endpoint',
+        server.endpoint.replace('127.0.0.1', DOMAIN),
+        '--s3-allow-http',
+        ...flags,
+      ];
       const given = addStoreOptions(new Command()).exitOverride().parse(words, { from: 'user' }).opts();
       stores.push(await openStore(`s3://${BUCKET}/virtual`, storeOptionsOf(given)));
       return stores.at(-1)!;

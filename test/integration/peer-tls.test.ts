@@ -93,7 +93,7 @@ describe('a cluster that issues its own certificates', () => {
     start('n2', '--join', await token('n2'));
     await ready('n2');
     await nodes.get('n2')!.end();
-    start('n2', '--cluster-name', 'shop');
+    start('n2', '--cluster-name', 'shop', '--standalone', 'false');
     await ready('n2');
     const status = await run([...DURE, 'status', '--json', '--node', http('n1')]);
     assert.doesNotMatch(status.stdout, /certificate/);

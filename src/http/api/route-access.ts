@@ -76,6 +76,7 @@ export function collectRoutes(app: FastifyInstance): readonly Route[] {
 }
 
 /** Without a login, the API does not even say which of its paths exist. */
-export function accessOf({ route, url }: FastifyRequest): RouteAccess {
+export function accessOf(request: FastifyRequest): RouteAccess {
+  const { route, url } = request;
   return route.config.access ?? (/^\/v1([/?]|$)/.test(url) ? PER_OPERATION : PUBLIC).config.access;
 }
