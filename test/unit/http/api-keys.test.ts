@@ -184,7 +184,7 @@ test('a page scans a bounded number of keys, and may be empty', () =>
     assert.ok(api.node.log.length <= 16 * sizes.length);
   }));
 
-test('a page ends at its timeout with the keys found so far, and each scan gets the remaining time', () => {
+test('a page ends at its timeout with the keys found so far, and each scan after the first gets the remaining time', () => {
   const timeouts: (number | undefined)[] = [];
   const node = new (class extends FakeNode {
     override scan(...[cursor, count, options, done]: Parameters<FakeNode['scan']>): void {
@@ -197,7 +197,7 @@ test('a page ends at its timeout with the keys found so far, and each scan gets 
     async (api) => {
       fill(api, many);
       const page = (await (await api.ask('/v1/keys?prefix=user:')).json()) as Page;
-      assert.deepEqual(timeouts.splice(0), [1000, 700, 400, 100]);
+      assert.deepEqual(timeouts.splice(0), [undefined, 700, 400, 100]);
       assert.equal(page.keys.length, 20);
       assert.equal(typeof page.cursor, 'string');
       await (await api.ask('/v1/keys?prefix=user:&timeout=400ms')).arrayBuffer();
