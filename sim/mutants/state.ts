@@ -46,7 +46,7 @@ export const STATE_MUTANTS: readonly Mutant[] = [
       },
       {
         file: 'src/node/cluster/state/founding.ts',
-        original: '!live || version < PROTOCOL_VERSION',
+        original: '!live || version < PROTOCOL_VERSION_STATE',
         mutated: 'false',
       },
       {

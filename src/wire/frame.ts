@@ -23,7 +23,10 @@ import { CodedError } from '../base/errors.ts';
  * Incremented when an encoding changes or a message is added. A connection uses the latest version that both
  * ends speak (`handshake.ts`), and senders check it where encodings differ.
  */
-export const PROTOCOL_VERSION = 10;
+export const PROTOCOL_VERSION = 11;
+
+/** The version of release 0.6.0, which is the first with a cluster state. */
+export const PROTOCOL_VERSION_STATE = 10;
 
 /** The oldest supported version. A rolling upgrade needs it to be at most the previous release's latest. */
 export const PROTOCOL_VERSION_MIN = 9;

@@ -24,6 +24,7 @@ import {
   openFrame,
   PROTOCOL_VERSION,
   PROTOCOL_VERSION_MIN,
+  PROTOCOL_VERSION_STATE,
   sealFrame,
 } from '../../src/wire/frame.ts';
 import { GOSSIP_DELAYS, readDelays, readGossipTarget } from '../../src/wire/gossip-messages.ts';
@@ -97,6 +98,8 @@ export abstract class PumpedNetwork {
   detourFrames = 0;
   /** The nodes whose connections use the protocol of release 0.5.0, from the next handshake on. */
   readonly olderMembers: Set<NodeId> = new Set();
+  /** The members whose links use the protocol of the previous release. */
+  readonly previousMembers: Set<NodeId> = new Set();
 
   constructor(ids: readonly NodeId[]) {
     for (const id of ids) this.addId(id);
@@ -199,7 +202,9 @@ export abstract class PumpedNetwork {
   }
 
   #versionOf(a: NodeId, b: NodeId): number {
-    return this.olderMembers.has(a) || this.olderMembers.has(b) ? PROTOCOL_VERSION_MIN : PROTOCOL_VERSION;
+    if (this.olderMembers.has(a) || this.olderMembers.has(b)) return PROTOCOL_VERSION_MIN;
+    const isPrevious = this.previousMembers.has(a) || this.previousMembers.has(b);
+    return isPrevious ? PROTOCOL_VERSION - 1 : PROTOCOL_VERSION;
   }
 
   /** Returns true if the two nodes run, and admit each other. */
@@ -208,7 +213,9 @@ export abstract class PumpedNetwork {
     if (one?.introduction === undefined || other?.introduction === undefined) return false;
     const version = this.#versionOf(a, b);
     const [ofOne, ofOther] =
-      version < PROTOCOL_VERSION ? [notIntroduced, notIntroduced] : [one.introduction, other.introduction];
+      version < PROTOCOL_VERSION_STATE
+        ? [notIntroduced, notIntroduced]
+        : [one.introduction, other.introduction];
     const refusals = [other.admit(a, ofOne, version), one.admit(b, ofOther, version)];
     return refusals.every((refusal) => refusal === undefined);
   }

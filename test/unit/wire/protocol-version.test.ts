@@ -24,7 +24,7 @@ import { PROTOCOL_VERSION } from '../../../src/wire/frame.ts';
 import { writeHint } from '../../../src/wire/hint-messages.ts';
 import * as messages from '../../../src/wire/messages.ts';
 
-const checksums: Readonly<Record<number, number>> = { 9: 118100114, 10: 118100114 };
+const checksums: Readonly<Record<number, number>> = { 9: 118100114, 10: 118100114, 11: 118100114 };
 
 /** Encodes one of each message that contains more than numbers. */
 function sample(): Uint8Array {

@@ -14,7 +14,7 @@ import { isQuorum, type Memory, majorityOf } from '../../../paxos/quorum.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { machineOf } from '../../../ring/machines.ts';
-import { PROTOCOL_VERSION } from '../../../wire/frame.ts';
+import { PROTOCOL_VERSION_STATE } from '../../../wire/frame.ts';
 import {
   memoryOfIndex,
   readAccept,
@@ -256,7 +256,7 @@ export class Agreement {
     }
     const link = links.get(to);
     // Release 0.5.0 would count the answer like any other.
-    if (link === undefined || (memory !== 'intact' && link.version < PROTOCOL_VERSION)) return;
+    if (link === undefined || (memory !== 'intact' && link.version < PROTOCOL_VERSION_STATE)) return;
     const writer = links.writer(link);
     if (writer !== undefined) writeAnswer(writer, epoch + 1, answer, memory);
   }

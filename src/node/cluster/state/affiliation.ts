@@ -16,7 +16,7 @@ import type { ClusterCheck, ClusterId, Introduction, PeerRefusal } from '../../.
 import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { readMetadata } from '../../../replica/stored-bytes.ts';
-import { PROTOCOL_VERSION } from '../../../wire/frame.ts';
+import { PROTOCOL_VERSION_STATE } from '../../../wire/frame.ts';
 import type { Stranger } from '../../api/cluster.ts';
 import type { AgreementContext } from '../agreement/dependencies.ts';
 import { identityKey } from '../identity/identity.ts';
@@ -157,7 +157,7 @@ export class Affiliation implements ClusterCheck {
       return introduction.clusterId === clusterId
         ? undefined
         : refuse(`to cluster ${introduction.clusterId}`, useRightDirectory);
-    if (version < (state?.version ?? PROTOCOL_VERSION))
+    if (version < (state?.version ?? PROTOCOL_VERSION_STATE))
       return refuse(
         'runs release 0.5.0, which that cluster has left behind',
         `Start "${peer}" with the release of the other members`,

@@ -8,7 +8,7 @@
 import type { ClusterId } from '../../../ports/cluster-check.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { PROTOCOL_VERSION } from '../../../wire/frame.ts';
+import { PROTOCOL_VERSION_STATE } from '../../../wire/frame.ts';
 import type { AgreementContext } from '../agreement/dependencies.ts';
 import { FORMER_SCRIPT_PREFIX } from '../former-rules/format.ts';
 import type { FormerRules } from '../former-rules/former-rules.ts';
@@ -52,7 +52,9 @@ export class Founding {
 
   /** True if the founding waits for more than messages: a member is unreachable, or runs an earlier release. */
   get isBlocked(): boolean {
-    return [...this.#context.links.all()].some(({ live, version }) => !live || version < PROTOCOL_VERSION);
+    return [...this.#context.links.all()].some(
+      ({ live, version }) => !live || version < PROTOCOL_VERSION_STATE,
+    );
   }
 
   /** Returns the entries that this node uses until there is a state. */

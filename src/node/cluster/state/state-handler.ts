@@ -10,7 +10,7 @@
 import type { ByteReader, ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from '../../../wire/frame.ts';
+import { PROTOCOL_VERSION_STATE, PROTOCOL_VERSION_MIN } from '../../../wire/frame.ts';
 import { FAMILY_STATE } from '../../../wire/messages.ts';
 import type { MetadataUpdate, PolicyDone } from '../../api/api.ts';
 import type { ClusterView, Stranger } from '../../api/cluster.ts';
@@ -132,7 +132,8 @@ export class StateHandler implements FamilyHandler, ClusterView {
 
   get version(): number {
     return (
-      this.store.state?.version ?? (this.affiliation.isUnnamed ? PROTOCOL_VERSION_MIN : PROTOCOL_VERSION)
+      this.store.state?.version ??
+      (this.affiliation.isUnnamed ? PROTOCOL_VERSION_MIN : PROTOCOL_VERSION_STATE)
     );
   }
 
