@@ -11,7 +11,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { NodeApi } from '../../node/api/api.ts';
-import { Advertisement } from '../cluster/sentinel-assignments.ts';
+import { Advertisement } from '../cluster/advertisement.ts';
 
 type AwaitingNode = Pick<NodeApi, 'pubsub'>;
 

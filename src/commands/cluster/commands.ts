@@ -39,9 +39,11 @@ const withoutReplicas = memoized(({ ranges }: SlotMap) =>
 
 /** Returns true if DBSIZE, KEYS and SCAN must reply as if this node had no keys (`glide.ts`). */
 export function isKeylessFor(call: Call): boolean {
-  return (
-    isGlide(call.session) && asksAnotherForKeys(call, slotMapOf(call.context).stableMaster === call.node.id)
-  );
+  const { session, context, node } = call;
+  const isKeyless = isGlide(session) && asksAnotherForKeys(call, slotMapOf(context).stableMaster === node.id);
+  // This node may have been the stable master before.
+  if (isKeyless) session.stopCounting();
+  return isKeyless;
 }
 
 function slots(call: Call): void {

@@ -8,7 +8,7 @@
  *
  * GLIDE's standalone client has the same library name and must get every key from any node. The cluster client is
  * recognised by the management connection that it opens beside each data connection. In doubt a node answers for the whole
- * cluster: keys are then reported more than once, but none is missed.
+ * cluster, so that no key is missed, and `counting-node.ts` refuses what would be counted twice.
  */
 
 import { applicationOf } from '../connection/client-application.ts';
@@ -25,6 +25,10 @@ const wasStableMaster: WeakMap<Session, boolean> = new WeakMap();
 /** Returns true for the library names `GlideJS`, `GlidePy`, `GlideJava(tag)` and so on. */
 export function isGlide({ libraryName }: Session): boolean {
   return libraryName.startsWith('Glide');
+}
+
+export function mayBeGlideCluster(session: Session): boolean {
+  return isGlide(session) && !standalone.has(session);
 }
 
 export function recordInfoCall(call: Call): void {

@@ -4,7 +4,8 @@
  * Cluster clients send these commands to every primary and combine the replies, but each node answers for the whole cluster. A
  * node cannot answer with a share of the keys instead, because the connections of a library's cluster client look like those
  * of its plain client. Only the request for the map shows a cluster client, so the map names one primary wherever the library
- * still routes each key to its leader. `glide.ts` has the exception.
+ * still routes each key to its leader. `glide.ts` has an exception, and `counting-node.ts` refuses the
+ * commands to a client that sees several.
  *
  * | Library | Takes for a primary | Sees one primary |
  * |---|---|---|

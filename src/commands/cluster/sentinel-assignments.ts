@@ -1,39 +1,8 @@
-/**
- * How Sentinels share the master of each application.
- *
- * A node advertises a fact by subscribing to an internal topic that spells it out. Nothing is published to such a topic:
- * subscriptions already reach every peer, are sent again after a reconnect, and end with their node.
- */
+/** How Sentinels share the master of each application: each decision is the topic of an `Advertisement`. */
 
 import type { NodeApi } from '../../node/api/api.ts';
-import { type Subscriber, TOPIC_NODES } from '../../node/api/pubsub.ts';
+import { TOPIC_NODES } from '../../node/api/pubsub.ts';
 import type { NodeId } from '../../ports/transport.ts';
-
-/** A fact that this node advertises to its peers. */
-export class Advertisement implements Subscriber {
-  /** True once every live peer knows the fact, and this node knows all that they had advertised by then. */
-  isConfirmed = false;
-  #isWithdrawn = false;
-  readonly #node: Pick<NodeApi, 'pubsub'>;
-  readonly #topic: string;
-
-  constructor(node: Pick<NodeApi, 'pubsub'>, topic: string) {
-    this.#node = node;
-    this.#topic = topic;
-    // If the subscription table is full, the peers do not learn the fact, but this node still acts on it.
-    node.pubsub.subscribe(TOPIC_NODES, [topic], this, () => {
-      this.isConfirmed = true;
-      if (this.#isWithdrawn) this.withdraw();
-    });
-  }
-
-  take(): void {}
-
-  withdraw(): void {
-    this.#isWithdrawn = true;
-    if (this.isConfirmed) this.#node.pubsub.unsubscribe(TOPIC_NODES, [this.#topic], this);
-  }
-}
 
 /** What Sentinels have seen of an application's client library. A trait stays for as long as the assignment. */
 export interface Traits {

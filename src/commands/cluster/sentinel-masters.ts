@@ -13,8 +13,8 @@ import type { MemberView, NodeApi } from '../../node/api/api.ts';
 import { machineOf } from '../../ring/machines.ts';
 import type { ServerContext } from '../server/server-context.ts';
 import type { Session } from '../session/session.ts';
+import { Advertisement } from './advertisement.ts';
 import {
-  Advertisement,
   type Assignment,
   advertisedAssignments,
   supersedes,

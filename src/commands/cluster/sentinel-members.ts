@@ -8,7 +8,7 @@ import type { MemberView, NodeApi } from '../../node/api/api.ts';
 import { partitionsWithoutQuorum } from '../../node/services/status/availability.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { machineCountOf, machineOf } from '../../ring/machines.ts';
-import { Advertisement } from './sentinel-assignments.ts';
+import { Advertisement } from './advertisement.ts';
 import { withoutSlow } from './slow-nodes.ts';
 
 /** Advertised from when a node can serve clients until it begins to drain. */

@@ -17,6 +17,7 @@ import { databaseSlot, keyInDatabase } from '../../ring/databases.ts';
 import { POSITIONS_PER_SLOT, SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
 import { isKeylessFor } from '../cluster/commands.ts';
+import { countAtOneNode } from '../cluster/counting-node.ts';
 import { ERROR_CURSOR, errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
 import { kindName } from './type-names.ts';
@@ -155,10 +156,11 @@ class KeyList {
 
 function keys(call: Call): void {
   const pattern = patternOf(call.args[1]!);
-  if (isKeylessFor(call)) {
-    call.reply([]);
-    return;
-  }
+  if (isKeylessFor(call)) call.reply([]);
+  else countAtOneNode(call, 'KEYS', () => listKeys(call, pattern));
+}
+
+function listKeys(call: Call, pattern: ByteString): void {
   const all = matchesAll(pattern);
   const found = new KeyList();
   scanPages(
@@ -205,9 +207,13 @@ function randomkey(call: Call): void {
 }
 
 function dbsize(call: Call): void {
-  const { context, requestOptions, session } = call;
   if (isKeylessFor(call)) call.reply(0);
-  else if (session.database > 0) call.node.countDatabase(session.database, requestOptions, countReply(call));
+  else countAtOneNode(call, 'DBSIZE', () => countKeys(call));
+}
+
+function countKeys(call: Call): void {
+  const { context, requestOptions, session } = call;
+  if (session.database > 0) call.node.countDatabase(session.database, requestOptions, countReply(call));
   else context.statistics.keyCount.count(context, requestOptions, countReply(call));
 }
 
@@ -227,7 +233,7 @@ function countkeysinslot(call: Call): void {
   if (slot < 0 || slot >= SLOT_COUNT) refuse(errorSlot);
   const { database } = call.session;
   if (database === 0) call.node.count(slot, slot + 1, call.requestOptions, countReply(call));
-  else if (slot === databaseSlot(database)) dbsize(call);
+  else if (slot === databaseSlot(database)) countKeys(call);
   else call.reply(0);
 }
 

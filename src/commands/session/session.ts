@@ -12,6 +12,7 @@ import type { KeyWait } from '../../node/api/key-wait.ts';
 import { ARGUMENT_BYTES, KEY_BYTES } from '../../node/api/request-cost.ts';
 import type { LogFields, LogLevel } from '../../ports/log.ts';
 import { type Account, OWNER } from '../../users/account.ts';
+import type { Advertisement } from '../cluster/advertisement.ts';
 import type { WatchedKey } from '../transactions/codec.ts';
 import type { BarrierQueue } from './barrier-queue.ts';
 import { ConnectionGate } from './connection-gate.ts';
@@ -142,6 +143,8 @@ export class Session {
   subscriptions: Subscriptions | undefined = undefined;
   /** The client-side caching state, or undefined if tracking is off. */
   tracking: Tracking | undefined = undefined;
+  /** Tells the other nodes that this connection counts or lists keys (`src/commands/cluster/counting-node.ts`). */
+  counting: Advertisement | undefined = undefined;
   #isBlocked = false;
   /** Ends the blocked command as if it had timed out, or with an error. Undefined for WAIT. */
   unblock: ((isError: boolean) => void) | undefined = undefined;
@@ -229,6 +232,12 @@ export class Session {
     this.unblock?.(false);
     this.#unsubscribeAll();
     this.stopTracking();
+    this.stopCounting();
+  }
+
+  stopCounting(): void {
+    this.counting?.withdraw();
+    this.counting = undefined;
   }
 
   stopTracking(): void {

@@ -1,8 +1,9 @@
-/** A cluster client that asks each of its primaries gets every key once, and still sends each key to its leader. */
+/** A cluster client that asks each of its primaries gets every key once or an error, and still sends each key to its leader. */
 
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
 import { Cluster, Redis } from 'ioredis';
+import { createClient, createCluster } from 'redis';
 import { Prng } from '../../../src/base/prng.ts';
 import { Dispatcher } from '../../../src/commands/dispatcher.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
@@ -10,7 +11,8 @@ import { SERVER_LIMITS_DEFAULT } from '../../../src/server/limits.ts';
 import { ProcessContext } from '../../../src/server/process-context.ts';
 import { RespServer } from '../../../src/server/resp-server.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../support/pumped-commands.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { advanceUntil } from '../../support/pumped-faults.ts';
 import { leaderOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS, SCRIPTS } from '../../support/scripts.ts';
 
@@ -78,6 +80,69 @@ describe('ioredis', () => {
       }
     });
   }
+});
+
+describe('node-redis', () => {
+  it('gets an error instead of a multiple of DBSIZE, and the count through a plain client beside it', async (t) => {
+    const listeners = await listen(t, start(3));
+    const nodeAddressMap = (address: string) => ({
+      host,
+      port: listeners[Number(address.split(':').at(-1)) - firstPort]!.port,
+    });
+    const socket = { host, port: listeners[1]!.port };
+    const client = await createCluster({ rootNodes: [{ socket }], nodeAddressMap }).connect();
+    const plain = await createClient({ socket }).connect();
+    try {
+      assert.equal(await plain.dbSize(), keys.length);
+      await assert.rejects(client.dbSize(), /DBSIZE was refused.*Use a plain client/);
+      assert.equal(await plain.dbSize(), keys.length);
+      assert.deepEqual((await client.keys('*')).sort(), keys);
+    } finally {
+      client.destroy();
+      plain.destroy();
+    }
+  });
+});
+
+describe('an application that sees several primaries', () => {
+  const refused = /^-ERR \w+ was refused/;
+  const count = new RegExp(`^:${keys.length}\\|$`);
+
+  function connect(cluster: PumpedCluster, library: string): PumpedClient[] {
+    const clients = cluster.ids.map((id) => new PumpedClient(cluster, id));
+    for (const client of clients) client.ask(`CLIENT SETINFO lib-name ${library}`);
+    return clients;
+  }
+
+  for (const library of ['go-redis(,go1.25.1)', 'jedis', 'Lettuce', 'GlideJS'])
+    for (const command of ['DBSIZE', 'KEYS *']) {
+      it(`gets an error if ${library} sends ${command} to two nodes at once, just after it has fetched the map`, () => {
+        const cluster = start(5);
+        const [first, ...others] = connect(cluster, library);
+        first!.send('CLUSTER SLOTS');
+        const answers = others.slice(0, 2).map((client) => client.send(command));
+        advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+        assert.ok(answers.some((answer) => refused.test(shown(answer))));
+      });
+    }
+
+  it('counts at one node until that connection closes', () => {
+    const cluster = start(5);
+    const [first, second, third] = connect(cluster, 'jedis');
+    third!.ask('CLUSTER SLOTS');
+    assert.match(first!.askAndWait('DBSIZE'), count);
+    assert.match(second!.askAndWait('DBSIZE'), /also counts or lists keys at node "n1"/);
+    assert.match(first!.askAndWait('DBSIZE'), count);
+    assert.doesNotMatch(second!.askAndWait('SCAN 0'), refused);
+    first!.client.session.end();
+    assert.match(second!.askAndWait('DBSIZE'), count);
+  });
+
+  it('counts at every node if it has no cluster client, or sees one primary', () => {
+    for (const client of connect(start(5), 'jedis')) assert.match(client.askAndWait('DBSIZE'), count);
+    for (const client of connect(start(3), 'jedis'))
+      assert.match(client.askAndWait('CLUSTER SLOTS', 'DBSIZE'), count);
+  });
 });
 
 describe('a cluster with one leader', () => {
