@@ -378,7 +378,10 @@ function passwordOf(
 ): string | undefined {
   if (passwordFile === undefined) return password === undefined ? undefined : withoutLineEnd(password);
   const refuse = (message: string): undefined => void report(['passwordFile'], message);
-  if (password !== undefined) return refuse('there is a password too; keep one of the two');
+  if (password !== undefined)
+    return refuse(
+      'there is a password too (in the setting "password", or in DURE_PASSWORD); keep one of the two',
+    );
   const path = resolveFrom(file, passwordFile);
   try {
     const text = withoutLineEnd(decodedText(readFileSync(path)));

@@ -253,7 +253,7 @@ function lostMajorityReason(
   return reason('critical', 'majority-lost', '', [
     `${describeLost(groups)}: most replicas of ${describeShare(partitions, count)}`,
     'acknowledged writes may be missing, so requests for those keys are refused, and so are listings, backups and the change feed',
-    'keep the data directories of the other nodes; run "dure node accept-loss" to continue with the remaining data',
+    'keep the data directories of the other nodes; start the nodes on their old disks if those still exist, or else run "dure node accept-loss" to continue with the remaining data',
   ]);
 }
 
