@@ -11,8 +11,8 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file,
-        original: 'if (this.#peersUnawareOf(change).length === 0) begin();',
-        mutated: 'if (change >= 0) begin();',
+        original: 'if (this.#peersUnawareOf(change).length === 0) proceed();',
+        mutated: 'if (change >= 0) proceed();',
       },
     ],
   },
@@ -33,7 +33,7 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/node/services/pubsub/interest.ts',
-        original: 'for (const peer of this.unknown) all.add(peer);',
+        original: 'for (const peer of this.unknown) all.getOrInsert(peer, 0);',
         mutated: '',
       },
     ],

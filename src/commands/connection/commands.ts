@@ -148,9 +148,14 @@ function select(call: Call): void {
 }
 
 function reset(call: Call): void {
-  call.session.reset(call.context.users.default.isOpen);
-  call.muted = false;
-  call.reply(RESET);
+  const { session } = call;
+  const finish = (): void => {
+    session.reset(call.context.users.default.isOpen);
+    call.muted = false;
+    call.reply(RESET);
+  };
+  if (session.subscriptions === undefined) finish();
+  else session.subscriptions.leave(finish);
 }
 
 function quit(call: Call): void {

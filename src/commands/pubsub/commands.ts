@@ -115,19 +115,29 @@ function subscribing(kind: TopicKind, word: string): (call: Call) => void {
   };
 }
 
+/** Consecutive commands of a pipeline share one wait for the other nodes, as in `subscribing`. */
 function unsubscribing(kind: TopicKind, word: string): (call: Call) => void {
-  return (call) => {
-    const { session, args, node } = call;
-    const { subscriptions } = session;
+  return (first) => {
+    const { subscriptions } = first.session;
     const known = subscriptions?.names[kind] ?? new Set<ByteString>();
-    const names = args.length > 1 ? args.slice(1).map((arg) => byteString(arg)) : [...known];
-    if (subscriptions !== undefined) node.pubsub.unsubscribe(kind, names, subscriptions);
-    const replies = names.map((name) => {
-      known.delete(name);
-      return new PushReply([word, bytesOf(name), subscriptions?.countOf(kind) ?? 0]);
-    });
-    if (replies.length === 0) replies.push(new PushReply([word, null, subscriptions?.countOf(kind) ?? 0]));
-    sendConfirmations(call, replies);
+    const calls = [first, ...first.takeSameCommand()];
+    const namesOf = ({ args }: Call): ByteString[] =>
+      args.length > 1 ? args.slice(1).map((arg) => byteString(arg)) : [...known];
+    const confirm = (): void => {
+      const answers = calls.map((call) => {
+        const replies = namesOf(call).map((name) => {
+          known.delete(name);
+          return new PushReply([word, bytesOf(name), subscriptions?.countOf(kind) ?? 0]);
+        });
+        return replies.length > 0
+          ? replies
+          : [new PushReply([word, null, subscriptions?.countOf(kind) ?? 0])];
+      });
+      for (const [at, call] of calls.entries()) sendConfirmations(call, answers[at]!);
+    };
+    const all = calls.some(({ args }) => args.length === 1) ? known : calls.flatMap(namesOf);
+    if (subscriptions === undefined) confirm();
+    else first.node.pubsub.unsubscribe(kind, all, subscriptions, confirm);
   };
 }
 

@@ -43,7 +43,7 @@ function countingSubscribers(kind: TopicKind): Handler {
   return (call) => {
     const { pubsub } = call.node;
     const names = call.args.slice(2);
-    call.reply(names.flatMap((name): RespValue[] => [name, pubsub.countAtLeast(kind, byteString(name))]));
+    call.reply(names.flatMap((name): RespValue[] => [name, pubsub.countAnnounced(kind, byteString(name))]));
   };
 }
 

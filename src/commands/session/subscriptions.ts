@@ -16,6 +16,8 @@ import type { Account } from '../../users/account.ts';
 import { notificationNeeds } from '../../users/needs.ts';
 import { MessageOrder } from './message-order.ts';
 
+const kinds = [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD] as const;
+
 /** The message type, by subscription kind. */
 const messageTypes: readonly string[] = ['message', 'pmessage', 'smessage'];
 
@@ -67,9 +69,20 @@ export class Subscriptions implements Subscriber {
     this.#session.link.close('at-once');
   }
 
-  /** Ends all subscriptions. */
+  /** Ends all subscriptions, and calls `done` once no node counts them. */
+  leave(done: () => void): void {
+    let left = kinds.length;
+    for (const kind of kinds) {
+      this.#pubsub.unsubscribe(kind, this.names[kind]!, this, () => {
+        this.names[kind]!.clear();
+        if (--left === 0) done();
+      });
+    }
+  }
+
+  /** Ends all subscriptions immediately. */
   end(): void {
-    for (const kind of [TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD] as const) {
+    for (const kind of kinds) {
       this.#pubsub.unsubscribe(kind, this.names[kind]!, this);
       this.names[kind]!.clear();
     }

@@ -83,11 +83,19 @@ export interface PubSubApi {
     subscriber: Subscriber,
     done: (error: CodedError | undefined) => void,
   ): void;
-  /** Ends subscriptions immediately. Ignores names without a subscription. */
-  unsubscribe(kind: InterestKind, names: Iterable<ByteString>, subscriber: Subscriber): void;
   /**
-   * Publishes to a channel. `receivers` counts the subscriptions that received the message, on all nodes that
-   * replied. `isInDoubt` is true if the message may have been lost on its way to a node that it was waiting for.
+   * Ends subscriptions, and ignores names without one. Without `done`, they end immediately. With it, the subscriber
+   * receives messages until `done` is called, and from then on no connected node counts it.
+   */
+  unsubscribe(
+    kind: InterestKind,
+    names: Iterable<ByteString>,
+    subscriber: Subscriber,
+    done?: () => void,
+  ): void;
+  /**
+   * Publishes to a channel. `receivers` counts the subscriptions that the message was sent to, on all
+   * nodes. `isInDoubt` is true if the message may have been lost on its way to a node that it was waiting for.
    * @param kind `TOPIC_CHANNEL` or `TOPIC_SHARD`
    * @param payload read during the call only
    * @param isRepeatedIfInDoubt the caller then publishes the message again, so its subscribers are not told of a gap
@@ -99,10 +107,10 @@ export interface PubSubApi {
     done: (error: CodedError | undefined, receivers: number, isInDoubt?: boolean) => void,
     isRepeatedIfInDoubt?: boolean,
   ): void;
-  /** Counts the subscribers of exactly this name, on all nodes that reply. */
+  /** Counts the subscribers of exactly this name, on all connected nodes. */
   count(kind: TopicKind, name: ByteString, done: (subscribers: number) => void): void;
-  /** A lower bound of `count` without a round trip: the subscribers of this node, and one for each live peer that has any. */
-  countAtLeast(kind: TopicKind, name: ByteString): number;
+  /** Like `count` without a round trip. It may still include subscribers of other nodes that have just disconnected. */
+  countAnnounced(kind: TopicKind, name: ByteString): number;
   /** Returns all names that have a subscriber in the cluster. */
   names(kind: InterestKind): ReadonlySet<ByteString>;
   /** The other nodes that are known to subscribe to a name under `TOPIC_NODES`. */

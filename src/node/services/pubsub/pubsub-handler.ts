@@ -1,11 +1,11 @@
 /**
  * Publish/subscribe across nodes.
  *
- * Once per iteration, each node announces the changes to the set of names that its clients subscribe to. A
- * SUBSCRIBE is answered after every live peer has acknowledged that, so a message published afterwards on any
- * node reaches the subscriber. A message goes directly from the publishing node to those with receivers, and
- * each replies with its count. Nothing is stored or retried: if a message is lost between two nodes, its
- * subscribers are disconnected (`missed-messages.ts`). A slow peer is awaited only for a while (`slow-waits.ts`).
+ * Once per iteration, each node announces the changes to the names that its clients subscribe to, and to their numbers of
+ * subscribers. SUBSCRIBE and UNSUBSCRIBE are answered after every live peer has acknowledged that. A message goes directly
+ * from the publishing node to those with receivers, and each replies with its count. For a peer that is slow
+ * (`slow-waits.ts`), silent or in another site, the announced count stands in for the reply. Nothing is stored or retried: if
+ * a message is lost between two nodes, its subscribers are disconnected (`missed-messages.ts`).
  *
  * docs/internals/publish-subscribe.md explains why interest is announced instead of broadcasting messages.
  */
@@ -17,11 +17,13 @@ import { type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import { FAMILY_PUBSUB } from '../../../wire/messages.ts';
 import {
+  PROTOCOL_VERSION_SUBSCRIBER_COUNTS,
   PUBSUB_COUNT,
   PUBSUB_INTEREST,
   PUBSUB_KNOWN,
   PUBSUB_PUBLISH,
   PUBSUB_RECEIVED,
+  PUBSUB_RESEND,
   readInterest,
   readInterestKind,
   readTopicKind,
@@ -31,6 +33,7 @@ import {
   writeKnown,
   writePublish,
   writeReceived,
+  writeResend,
 } from '../../../wire/pubsub-messages.ts';
 import type { NodeLimits } from '../../api/options.ts';
 import {
@@ -51,7 +54,7 @@ import type { Link, Links } from '../../cluster/peers/links.ts';
 import { hasWaitedForSlow, SLOW_WAIT_MS } from '../../cluster/peers/slow-waits.ts';
 import type { Groups } from '../../logged/groups.ts';
 import { DeliveryQueue } from './delivery-queue.ts';
-import { Interest, type PeerInterest } from './interest.ts';
+import { Interest, type PeerInterest, type Recipients } from './interest.ts';
 import { channelOfNotice, MISSED_TOPIC, type MissedMessages } from './missed-messages.ts';
 import { bytesOfSubscriptions, SubscriptionTable } from './subscription-table.ts';
 
@@ -77,8 +80,8 @@ export interface PubSubContext {
 
 /** An in-flight request whose replies are receiver counts. */
 interface CountRequest {
-  /** Peers that have not replied yet. */
-  readonly waiting: Set<Link>;
+  /** Peers that have not replied yet, each with the count that it had announced. */
+  readonly waiting: Map<Link, number>;
   readonly bytes: number;
   readonly sentAt: number;
   receivers: number;
@@ -92,15 +95,18 @@ interface CountRequest {
 /** Writes a request to a peer. The writer is undefined if nothing can be sent to that peer now. */
 type WriteRequest = (writer: ByteWriter | undefined, id: number, peer: PeerInterest) => void;
 
-/** A SUBSCRIBE that waits for the peers' acknowledgements. */
-interface PendingSubscribe {
+/** A step of SUBSCRIBE or UNSUBSCRIBE that waits for the peers' acknowledgements. */
+interface Wait {
   /** The number of the change that announces it. */
   readonly change: number;
+  /** When the command began. Its steps share one time limit for a slow member. */
   readonly since: number;
-  /** Brief for node topics: other members than the slow one report the changes of a key. */
-  readonly patience: 'brief' | 'patient';
-  readonly begin: () => void;
+  readonly proceed: () => void;
 }
+
+/** What the peers are to learn: a node topic, a client's name, a higher count, or a lower one. */
+const steps = ['node-topic', 'name', 'added', 'leaving'] as const;
+type Step = (typeof steps)[number];
 
 export class PubSubHandler implements FamilyHandler, PubSubApi {
   readonly family: number = FAMILY_PUBSUB;
@@ -110,11 +116,17 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   readonly #own: SubscriptionTable = new SubscriptionTable();
   readonly #queue: DeliveryQueue;
   readonly #interest: Interest = new Interest();
-  /** Names added or removed since the last announcement, by kind. */
+  /** Names added, removed or with another count since the last announcement, by kind. */
   readonly #changed: readonly Set<ByteString>[] = [new Set(), new Set(), new Set(), new Set()];
   /** The number of the last change announced. */
   #change = 0;
-  #pendingSubscribes: PendingSubscribe[] = [];
+  /** Each is ordered by both `change` and `since`, so only its first entry needs checking. */
+  readonly #waits: Readonly<Record<Step, Set<Wait>>> = {
+    'node-topic': new Set(),
+    name: new Set(),
+    added: new Set(),
+    leaving: new Set(),
+  };
   readonly #requests: Map<number, CountRequest> = new Map();
   #inFlightBytes = 0;
   #requestId = 0;
@@ -165,18 +177,51 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       return;
     }
     for (const name of names) if (this.#own.expect(kind, name)) this.#markChanged(kind, name);
-    const begin = (): void => {
+    const since = this.#context.now();
+    // The subscription takes effect only when all peers send its messages, so that it has no gap. It is counted only from
+    // then on, so that no publisher counts a subscriber that does not get the message.
+    this.#afterAnnounced(kind === TOPIC_NODES ? 'node-topic' : 'name', since, () => {
       for (const name of names) this.#own.add(kind, name, subscriber);
-      done(undefined);
-    };
-    const change = this.#hasChanges ? this.#change + 1 : this.#change;
-    const patience = kind === TOPIC_NODES ? 'brief' : 'patient';
-    if (this.#peersUnawareOf(change).length === 0) begin();
-    else this.#pendingSubscribes.push({ change, since: this.#context.now(), patience, begin });
+      if (kind === TOPIC_NODES) {
+        done(undefined);
+        return;
+      }
+      for (const name of names) this.#markChanged(kind, name);
+      this.#own.held.begin(subscriber);
+      this.#afterAnnounced('added', since, () => this.#answerSubscribe(subscriber, done));
+    });
   }
 
-  unsubscribe(kind: InterestKind, names: Iterable<ByteString>, subscriber: Subscriber): void {
-    for (const name of names) if (this.#own.remove(kind, name, subscriber)) this.#markChanged(kind, name);
+  #answerSubscribe(subscriber: Subscriber, done: (error: undefined) => void): void {
+    this.#own.held.end(
+      subscriber,
+      () => done(undefined),
+      (message) => {
+        if (this.#own.isSubscribed(message.kind, message.name, subscriber)) subscriber.take(message);
+      },
+    );
+  }
+
+  unsubscribe(
+    kind: InterestKind,
+    names: Iterable<ByteString>,
+    subscriber: Subscriber,
+    done?: () => void,
+  ): void {
+    if (done === undefined) {
+      for (const name of names) if (this.#own.remove(kind, name, subscriber)) this.#markChanged(kind, name);
+      return;
+    }
+    const leaving = [...names].filter((name) => this.#own.leave(kind, name, subscriber));
+    if (leaving.length === 0) {
+      done();
+      return;
+    }
+    for (const name of leaving) this.#markChanged(kind, name);
+    this.#afterAnnounced('leaving', this.#context.now(), () => {
+      this.unsubscribe(kind, leaving, subscriber);
+      done();
+    });
   }
 
   publish(
@@ -241,7 +286,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   }
 
   /** A peer that is down may have subscribers that it could not announce. */
-  #notePublished(kind: TopicKind, channel: ByteString, recipients: ReadonlySet<PeerInterest>): void {
+  #notePublished(kind: TopicKind, channel: ByteString, recipients: Recipients): void {
     this.#published++;
     for (const peer of this.#interest.peers)
       if (!peer.link.live && !recipients.has(peer)) peer.missed.notSent(kind, channel);
@@ -253,16 +298,19 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     this.#ask(this.#interest.ofName(kind, name), 0, ask, (others) => done(own + others));
   }
 
-  countAtLeast(kind: TopicKind, name: ByteString): number {
+  countAnnounced(kind: TopicKind, name: ByteString): number {
     let count = this.#own.count(kind, name);
-    for (const { link, names } of this.#interest.peers) if (link.live && names[kind]!.has(name)) count++;
+    for (const { link, names } of this.#interest.peers)
+      if (link.answers) count += names[kind]!.get(name) ?? 0;
     return count;
   }
 
   names(kind: InterestKind): ReadonlySet<ByteString> {
-    const names = new Set(this.#own.names(kind));
+    const names = new Set(this.#own.names(kind).filter((name) => this.#own.announced(kind, name) !== 0));
     for (const { link, names: theirs } of this.#interest.peers) {
-      if (link.live) for (const name of theirs[kind]!) names.add(name);
+      // The clients of a silent peer are still sent their messages.
+      if (!(kind === TOPIC_NODES ? link.live : link.answers)) continue;
+      for (const [name, subscribers] of theirs[kind]!) if (subscribers > 0) names.add(name);
     }
     return names;
   }
@@ -278,7 +326,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
 
   /** Returns the peers that subscribe, or may subscribe, to a node topic. */
   peersInterestedIn(name: ByteString): readonly Link[] {
-    return [...this.#interest.ofName(TOPIC_NODES, name)].map(({ link }) => link);
+    return [...this.#interest.ofName(TOPIC_NODES, name).keys()].map(({ link }) => link);
   }
 
   /** True if any node subscribes to the node topic of a key. Every write checks this. */
@@ -315,9 +363,9 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
 
   // Requests to peers.
 
-  /** Requests a count from each peer and passes the sum to `done`. Unavailable peers are not waited for. */
+  /** Requests a count from each peer and passes the sum to `done`. A peer that cannot be sent the request counts as 0. */
   #ask(
-    peers: ReadonlySet<PeerInterest>,
+    peers: Recipients,
     bytes: number,
     write: WriteRequest,
     done: CountRequest['done'],
@@ -325,17 +373,20 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     isRepeatedIfInDoubt = false,
   ): void {
     const id = this.#nextRequestId();
-    const waiting = new Set<Link>();
-    for (const peer of peers) {
+    const waiting = new Map<Link, number>();
+    let receivers = 0;
+    for (const [peer, announced] of peers) {
       const { link } = peer;
       const writer = this.#context.links.writer(link);
       write(writer, id, peer);
       if (writer === undefined) continue;
-      // A silent peer may still receive it, but is not waited for.
-      if (link.live && isAwaited(link)) waiting.add(link);
+      // A silent peer may still receive it, but is not waited for. One that has not been heard on this connection may have
+      // restarted since its announcement.
+      if (link.live && isAwaited(link)) waiting.set(link, announced);
+      else if (link.answers) receivers += announced;
     }
     if (waiting.size === 0) {
-      done(0, false);
+      done(receivers, false);
       return;
     }
     this.#inFlightBytes += bytes;
@@ -343,7 +394,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       waiting,
       bytes,
       sentAt: this.#context.now(),
-      receivers: 0,
+      receivers,
       isInDoubt: false,
       isRepeatedIfInDoubt,
       done,
@@ -360,9 +411,12 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     if (writer !== undefined) missed.writeNotices(writer, () => this.#nextRequestId());
   }
 
-  #answered(id: number, request: CountRequest, link: Link, receivers: number): void {
-    if (!request.waiting.delete(link)) return;
-    request.receivers += receivers;
+  /** @param receivers undefined if the peer was given up. Its subscribers then get the message or lose their connections. */
+  #answered(id: number, request: CountRequest, link: Link, receivers: number | undefined): void {
+    const announced = request.waiting.get(link);
+    if (announced === undefined) return;
+    request.waiting.delete(link);
+    request.receivers += receivers ?? announced;
     if (request.waiting.size === 0) this.#finish(id, request);
   }
 
@@ -375,7 +429,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     for (const [id, request] of requests) this.#doubt(id, request, link);
     // This precedes the replies, which may publish further messages.
     missed?.framesLost();
-    for (const [id, request] of requests) this.#answered(id, request, link, 0);
+    for (const [id, request] of requests) this.#answered(id, request, link, undefined);
   }
 
   /** A subscriber must keep its connection if its message is going to be repeated, or it could miss the repetition. */
@@ -407,7 +461,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     const changes: TopicChange[] = [];
     for (const kind of kinds) {
       for (const name of this.#changed[kind]!) {
-        changes.push({ kind, name, isWanted: this.#own.has(kind, name) });
+        changes.push({ kind, name, subscribers: this.#own.announced(kind, name) });
       }
       this.#changed[kind]!.clear();
     }
@@ -415,7 +469,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       const writer = this.#context.links.writer(peer.link);
       if (writer === undefined) continue;
       peer.announcedAt = this.#context.now();
-      writeInterest(writer, this.#change, false, changes);
+      writeInterest(writer, peer.link.version, this.#change, false, changes);
     }
   }
 
@@ -423,11 +477,14 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     const writer = this.#context.links.writer(peer.link);
     if (writer === undefined) return;
     peer.announcedAt = this.#context.now();
-    writeInterest(writer, this.#change, true, this.#all());
+    peer.snapshotChange = this.#change;
+    writeInterest(writer, peer.link.version, this.#change, true, this.#all());
   }
 
   *#all(): Generator<TopicChange> {
-    for (const kind of kinds) for (const name of this.#own.names(kind)) yield { kind, name, isWanted: true };
+    for (const kind of kinds)
+      for (const name of this.#own.names(kind))
+        yield { kind, name, subscribers: this.#own.announced(kind, name) };
   }
 
   /** Returns the live peers that have not acknowledged a change. */
@@ -436,18 +493,30 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     return peers.map(({ link }) => link.member.id);
   }
 
-  #completeSubscribes(): void {
-    if (this.#pendingSubscribes.length === 0) return;
-    const now = this.#context.now();
-    const isReady = ({ change, since, patience }: PendingSubscribe): boolean => {
-      const unaware = this.#peersUnawareOf(change);
-      return unaware.length === 0 || hasWaitedForSlow(this.#context.links, unaware, now - since, patience);
-    };
-    const { ready = [], waiting = [] } = Object.groupBy(this.#pendingSubscribes, (pending) =>
-      isReady(pending) ? 'ready' : 'waiting',
-    );
-    this.#pendingSubscribes = waiting;
-    for (const { begin } of ready) begin();
+  /** Calls `proceed` once the peers know all changes so far. */
+  #afterAnnounced(step: Step, since: number, proceed: () => void): void {
+    const change = this.#hasChanges ? this.#change + 1 : this.#change;
+    if (this.#peersUnawareOf(change).length === 0) proceed();
+    else this.#waits[step].add({ change, since, proceed });
+  }
+
+  #completeWaits(): void {
+    for (const step of steps) {
+      for (const wait of this.#waits[step]) {
+        if (!this.#isOver(step, wait)) break;
+        this.#waits[step].delete(wait);
+        wait.proceed();
+      }
+    }
+  }
+
+  #isOver(step: Step, { change, since }: Wait): boolean {
+    if (step === 'added' && this.#own.held.isFull) return true;
+    const unaware = this.#peersUnawareOf(change);
+    // Other members than the slow one report the changes of a key.
+    const patience = step === 'node-topic' ? 'brief' : 'patient';
+    const waitedMs = this.#context.now() - since;
+    return unaware.length === 0 || hasWaitedForSlow(this.#context.links, unaware, waitedMs, patience);
   }
 
   // Peer messages.
@@ -479,7 +548,10 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       if (request !== undefined) this.#answered(id, request, link, receivers);
     } else if (type === PUBSUB_KNOWN) {
       if (peer !== undefined) peer.confirmed = Math.max(peer.confirmed, id);
-      this.#completeSubscribes();
+      this.#completeWaits();
+    } else if (type === PUBSUB_RESEND) {
+      // A full set that was sent after this change is on its way.
+      if (peer !== undefined && id > peer.snapshotChange) this.#announceAll(peer);
     } else if (type === PUBSUB_COUNT) {
       const count = this.#own.count(readTopicKind(reader), reader.text());
       const writer = this.#context.links.writer(link);
@@ -493,15 +565,19 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       (isSnapshot) => {
         if (isSnapshot && peer !== undefined) this.#interest.beginSnapshot(peer);
       },
-      (kind, name, isWanted) => {
-        if (peer !== undefined) this.#interest.change(peer, kind, name, isWanted);
+      (kind, name, subscribers) => {
+        if (peer !== undefined) this.#interest.change(peer, kind, name, subscribers);
       },
     );
     this.onInterest?.();
     // The notices precede the acknowledgement, so that they do not disconnect a subscriber that is only now being added.
     if (peer !== undefined) this.#sendNotices(peer);
     const writer = this.#context.links.writer(link);
-    if (writer !== undefined) writeKnown(writer, id);
+    if (writer === undefined) return;
+    // An acknowledgement covers all earlier changes, so it must not follow a gap.
+    const hasGap = peer !== undefined && this.#interest.unknown.has(peer);
+    if (hasGap && link.version >= PROTOCOL_VERSION_SUBSCRIBER_COUNTS) writeResend(writer, id);
+    else writeKnown(writer, id);
   }
 
   framesLost(link: Link): void {
@@ -520,14 +596,14 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       this.#announceAll(peer);
     } else {
       this.#giveUp(link);
-      this.#completeSubscribes();
+      this.#completeWaits();
     }
   }
 
   topologyChanged(_before: Topology, _now: Topology): void {
     this.#viewChanges++;
     this.#interest.setLinks(this.#context.links.all());
-    this.#completeSubscribes();
+    this.#completeWaits();
   }
 
   tick(now: number): void {
@@ -535,18 +611,24 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     for (const peer of this.#interest.peers) {
       if (peer.confirmed < this.#change && now - peer.announcedAt >= retryMs) this.#announceAll(peer);
     }
-    this.#completeSubscribes();
+    this.#completeWaits();
     for (const [id, request] of this.#requests) {
       const waitedMs = now - request.sentAt;
       // The map is ordered by age.
       if (waitedMs < Math.min(SLOW_WAIT_MS.brief, limits.requestTimeoutMs)) break;
-      const left = [...request.waiting].map(({ member }) => member.id);
-      if (hasWaitedForSlow(links, left, waitedMs, 'brief')) {
-        // A peer that has announced its interest has at least one receiver.
-        for (const link of request.waiting) if (this.#interest.isKnown(link)) request.receivers++;
-      } else if (waitedMs < limits.requestTimeoutMs) continue;
-      else for (const link of request.waiting) this.#doubt(id, request, link);
-      this.#finish(id, request);
+      const left = [...request.waiting.keys()];
+      if (
+        !hasWaitedForSlow(
+          links,
+          left.map(({ member }) => member.id),
+          waitedMs,
+          'brief',
+        )
+      ) {
+        if (waitedMs < limits.requestTimeoutMs) continue;
+        for (const link of left) this.#doubt(id, request, link);
+      }
+      for (const link of left) this.#answered(id, request, link, undefined);
     }
     for (const peer of this.#interest.peers) {
       peer.missed.tick(now, peer.link.live, limits.requestTimeoutMs);
@@ -558,6 +640,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     this.#notifyChangedKeys();
     this.#announceChanges();
     this.#queue.endIteration();
+    if (this.#own.held.isFull) this.#completeWaits();
   }
 }
 

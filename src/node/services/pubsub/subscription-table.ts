@@ -12,6 +12,7 @@ import {
   TOPIC_PATTERN,
   type TopicKind,
 } from '../../api/pubsub.ts';
+import { HeldMessages } from './held-messages.ts';
 
 /** The heap that a subscription takes, without its name: its topic, that topic's set, and the entry of its connection. */
 const subscriptionBytes = 384;
@@ -25,6 +26,8 @@ interface Topic {
   readonly subscribers: Set<Subscriber>;
   /** Number of subscriptions that wait for the peers' acknowledgements. */
   expected: number;
+  /** The subscribers that peers are to count no longer. They receive messages until the peers know that. */
+  leaving: Set<Subscriber> | undefined;
 }
 
 export class SubscriptionTable {
@@ -34,6 +37,7 @@ export class SubscriptionTable {
   bytes = 0;
   /** The number of `topicOfKey` names. */
   keyTopics = 0;
+  readonly held: HeldMessages = new HeldMessages();
 
   /** Registers a pending subscription. Returns true if the name is new. */
   expect(kind: InterestKind, name: ByteString): boolean {
@@ -44,7 +48,7 @@ export class SubscriptionTable {
       topic.expected++;
       return false;
     }
-    topics.set(name, { subscribers: new Set(), expected: 1 });
+    topics.set(name, { subscribers: new Set(), expected: 1, leaving: undefined });
     if (isTopicOfKey(kind, name)) this.keyTopics++;
     return true;
   }
@@ -57,15 +61,37 @@ export class SubscriptionTable {
     else topic.subscribers.add(subscriber);
   }
 
-  /** Removes a subscription. Returns true if it was the last one for the name. */
+  /** Stops announcing a subscription, which stays active until `remove`. Returns false if there is none. */
+  leave(kind: InterestKind, name: ByteString, subscriber: Subscriber): boolean {
+    const topic = this.#topics[kind]!.get(name);
+    if (topic?.subscribers.has(subscriber) !== true) return false;
+    topic.leaving ??= new Set();
+    topic.leaving.add(subscriber);
+    return true;
+  }
+
+  /** Removes a subscription. Returns true if that changes `announced`. */
   remove(kind: InterestKind, name: ByteString, subscriber: Subscriber): boolean {
     const topic = this.#topics[kind]!.get(name);
     if (topic?.subscribers.delete(subscriber) !== true) return false;
+    const wasCounted = topic.leaving?.delete(subscriber) !== true && kind !== TOPIC_NODES;
+    if (topic.leaving?.size === 0) topic.leaving = undefined;
     this.bytes -= name.length + subscriptionBytes;
-    if (topic.subscribers.size + topic.expected > 0) return false;
+    if (topic.subscribers.size + topic.expected > 0) return wasCounted;
     this.#topics[kind]!.delete(name);
     if (isTopicOfKey(kind, name)) this.keyTopics--;
     return true;
+  }
+
+  /** Returns `TopicChange.subscribers`. Nothing counts the subscribers of a node topic, so they are announced as one. */
+  announced(kind: InterestKind, name: ByteString): number | undefined {
+    const topic = this.#topics[kind]!.get(name);
+    if (topic === undefined) return undefined;
+    return kind === TOPIC_NODES ? 1 : topic.subscribers.size - (topic.leaving?.size ?? 0);
+  }
+
+  isSubscribed(kind: InterestKind, name: ByteString, subscriber: Subscriber): boolean {
+    return this.#topics[kind]!.get(name)?.subscribers.has(subscriber) === true;
   }
 
   has(kind: InterestKind, name: ByteString): boolean {
@@ -88,12 +114,20 @@ export class SubscriptionTable {
   /** Delivers a message to all matching subscriptions, and returns their number. */
   deliver(kind: InterestKind, channel: ByteString, payload: Uint8Array): number {
     const topic = this.#topics[kind]!.get(channel);
-    let count = topic === undefined ? 0 : deliverTo(topic, new Message(kind, channel, channel, payload));
+    let count =
+      topic === undefined ? 0 : this.#deliverTo(topic, new Message(kind, channel, channel, payload));
     if (kind !== TOPIC_CHANNEL) return count;
     for (const [pattern, matching] of this.#topics[TOPIC_PATTERN]!) {
       if (!matchesGlob(pattern, channel)) continue;
-      count += deliverTo(matching, new Message(TOPIC_PATTERN, pattern, channel, payload));
+      count += this.#deliverTo(matching, new Message(TOPIC_PATTERN, pattern, channel, payload));
     }
+    return count;
+  }
+
+  #deliverTo({ subscribers }: Topic, message: Message): number {
+    // Count first, because delivery may close a subscriber and remove its subscription.
+    const count = subscribers.size;
+    this.held.deliver(subscribers, message);
     return count;
   }
 
@@ -111,11 +145,4 @@ export class SubscriptionTable {
         if (matchesGlob(pattern, channel.name)) add(topic);
     for (const subscriber of affected) subscriber.onMissed?.();
   }
-}
-
-function deliverTo({ subscribers }: Topic, message: Message): number {
-  // Count first, because delivery may close a subscriber and remove its subscription.
-  const count = subscribers.size;
-  for (const subscriber of subscribers) subscriber.take(message);
-  return count;
 }

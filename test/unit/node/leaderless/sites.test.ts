@@ -271,14 +271,14 @@ it('wrong clocks in the first site stop no write in the others', () => {
   advanceUntil(cluster, () => cluster.stored('n4', 'own') !== undefined, 30_000);
 });
 
-it('CLUSTER NODES lists only the local site, and PUBLISH does not wait for another', () => {
+it('CLUSTER NODES lists only the local site, and PUBLISH counts another without waiting for it', () => {
   const cluster = new AvailableSites();
   const listed = (at: string) => cluster.ask(at, 'CLUSTER NODES').match(/ master /g)?.length ?? 0;
   assert.ok(listed('n4') <= 3);
   assert.match(cluster.ask('n4', 'CLUSTER INFO'), /cluster_known_nodes:3/);
   new PumpedClient(cluster, 'n1').askAndWait('SUBSCRIBE news');
   cluster.holdFrom(eu);
-  assert.equal(new PumpedClient(cluster, 'n4').ask('PUBLISH news x'), ':0|');
+  assert.equal(new PumpedClient(cluster, 'n4').ask('PUBLISH news x'), ':1|');
 });
 
 it('a cluster loses no increment while it becomes the first site', () => {

@@ -124,8 +124,8 @@ describe('publish and subscribe', () => {
     const counts: number[] = [];
     for (const id of cluster.ids) {
       cluster.node(id).pubsub.count(TOPIC_CHANNEL, 'news', (count) => counts.push(count));
-      assert.equal(cluster.node(id).pubsub.countAtLeast(TOPIC_CHANNEL, 'news'), id === 'n1' ? 3 : 2);
-      assert.equal(cluster.node(id).pubsub.countAtLeast(TOPIC_CHANNEL, 'other'), 0);
+      assert.equal(cluster.node(id).pubsub.countAnnounced(TOPIC_CHANNEL, 'news'), 3);
+      assert.equal(cluster.node(id).pubsub.countAnnounced(TOPIC_CHANNEL, 'other'), 0);
       assert.deepEqual([...cluster.node(id).pubsub.names(TOPIC_CHANNEL)], ['news']);
       assert.deepEqual([...cluster.node(id).pubsub.names(TOPIC_PATTERN)], ['a*']);
     }
