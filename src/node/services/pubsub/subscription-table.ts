@@ -98,7 +98,7 @@ export class SubscriptionTable {
     return this.#topics[kind]!.has(name);
   }
 
-  names(kind: InterestKind): IterableIterator<ByteString> {
+  names(kind: InterestKind): MapIterator<ByteString> {
     return this.#topics[kind]!.keys();
   }
 
