@@ -301,7 +301,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
   countAnnounced(kind: TopicKind, name: ByteString): number {
     let count = this.#own.count(kind, name);
     for (const { link, names } of this.#interest.peers)
-      if (link.answers) count += names[kind]!.get(name) ?? 0;
+      if (link.up) count += names[kind]!.get(name) ?? 0;
     return count;
   }
 
@@ -309,7 +309,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     const names = new Set(this.#own.names(kind).filter((name) => this.#own.announced(kind, name) !== 0));
     for (const { link, names: theirs } of this.#interest.peers) {
       // The clients of a silent peer are still sent their messages.
-      if (!(kind === TOPIC_NODES ? link.live : link.answers)) continue;
+      if (!(kind === TOPIC_NODES ? link.live : link.up)) continue;
       for (const [name, subscribers] of theirs[kind]!) if (subscribers > 0) names.add(name);
     }
     return names;
@@ -380,10 +380,9 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       const writer = this.#context.links.writer(link);
       write(writer, id, peer);
       if (writer === undefined) continue;
-      // A silent peer may still receive it, but is not waited for. One that has not been heard on this connection may have
-      // restarted since its announcement.
+      // A silent peer may still receive it, but is not waited for.
       if (link.live && isAwaited(link)) waiting.set(link, announced);
-      else if (link.answers) receivers += announced;
+      else receivers += announced;
     }
     if (waiting.size === 0) {
       done(receivers, false);
