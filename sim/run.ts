@@ -94,6 +94,7 @@ import { PolicyChanges } from './workloads/policy-changes.ts';
 import { hasRenewals, RENEWED_KEYS, Renewals } from './workloads/renewals.ts';
 import { StateChanges } from './workloads/state-changes.ts';
 import { subscribe } from './workloads/subscriber.ts';
+import { hasSubscriberCounts, SubscriberCounts } from './workloads/subscriber-counts.ts';
 import { Transfers } from './workloads/transfers.ts';
 import { Workload } from './workloads/workload.ts';
 import { Cluster, type ClusterConfig, type NodeFactory } from './world/cluster.ts';
@@ -428,6 +429,9 @@ class Run {
     this.#extension?.begin(this.#cluster, this.#schedule);
     const subscriber = plan.notifications?.subscriber;
     const expiryEvents = subscriber === undefined ? [] : subscribe(this.#schedule, this.#cluster, subscriber);
+    const subscriberCounts = new SubscriberCounts(this.#schedule, this.#cluster, this.#coverage);
+    // An extension may run nodes of an earlier release, which announce no counts.
+    if (hasSubscriberCounts(plan) && this.#extension === undefined) subscriberCounts.begin();
     this.#watchBounds();
     this.#operator.watch();
     const lastMs = Math.max(
@@ -444,6 +448,7 @@ class Run {
       ...plan.faults.map(awaitedUntilMs),
     );
     this.#advance(startMs + lastMs + 20);
+    subscriberCounts.end();
     if (plan.liveness !== undefined) this.#awaitService();
     const chaosEndedAt = this.#schedule.now;
     const chaosEnded = this.#states();
@@ -568,7 +573,7 @@ class Run {
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
     const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings, ...evictionFindings];
-    findings.push(...(this.#connections?.check(record) ?? []), ...feedFindings);
+    findings.push(...(this.#connections?.check(record) ?? []), ...feedFindings, ...subscriberCounts.findings);
     findings.push(...stressFindings, ...this.#indexFindings, ...this.#lastPhase(), ...this.#operator.check());
     findings.push(...stateFindings, ...this.#stateMonitor.check(), ...(this.#foreignDisks?.check() ?? []));
     findings.push(...checkFallbacks({ fallbacks: fallbacks.slice(record.fallbacks.length) }));

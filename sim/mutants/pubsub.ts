@@ -17,6 +17,17 @@ export const PUBSUB_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'subscribers-announced-as-one',
+    description: 'a member that is not waited for counts as one subscriber',
+    patches: [
+      {
+        file: 'src/wire/pubsub-messages.ts',
+        original: 'writer.u32(subscribers);',
+        mutated: 'writer.u32(Math.min(subscribers, 1));',
+      },
+    ],
+  },
+  {
     name: 'subscriptions-not-resent',
     description: 'subscriptions are not resent to a node that reconnects',
     patches: [

@@ -18,6 +18,7 @@ import type { Finding } from '../oracles/oracle.ts';
 import { drawPlan, type Plan, type PlanBias } from '../plans/plan.ts';
 import { runPlan } from '../run.ts';
 import { hasRenewals } from '../workloads/renewals.ts';
+import { hasSubscriberCounts } from '../workloads/subscriber-counts.ts';
 import { TARGETED_SEARCHES } from './targeted-search.ts';
 
 export interface MutantSearch {
@@ -50,6 +51,7 @@ const ordinarySearches: readonly Omit<MutantSearch, 'seedsMax'>[] = [
     mayDetect: ({ notifications }) => notifications !== undefined,
   },
   { mutant: 'expiry-dropped-by-timer', oracle: 'events', mayDetect: hasExpiryRestart },
+  { mutant: 'subscribers-announced-as-one', oracle: 'subscribers', mayDetect: hasSubscriberCounts },
   { mutant: 'count-at-first-replica', oracle: 'listing', mayDetect: hasLaggingReplica },
   { mutant: 'lost-majority-serves', oracle: 'loss', mayDetect: hasLostMajority },
   {
