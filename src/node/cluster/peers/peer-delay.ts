@@ -20,6 +20,8 @@ const noDelay: Delay = { totalMs: 0, unexplainedMs: 0 };
 
 interface Sample {
   readonly sequence: number;
+  readonly askedAt: number;
+  /** The same, plus the pauses of this process. */
   sentAt: number;
   /** Undefined until the reply arrives. */
   delay: Delay | undefined;
@@ -47,6 +49,8 @@ export class PeerDelay {
   /** The latest sample that was answered, and when. */
   latest: Delay = noDelay;
   answeredAt: number = Number.NEGATIVE_INFINITY;
+  /** When that sample was sent. All that the peer had sent by then has arrived, or is known to be lost. */
+  currentAsOf: number = Number.NEGATIVE_INFINITY;
   #samples: Sample[] = [];
 
   get sampledAt(): number {
@@ -57,7 +61,8 @@ export class PeerDelay {
   pingSent(sequence: number, now: number, spacingMs: number): void {
     this.unansweredSince = Math.min(this.unansweredSince, now);
     if (now - this.sampledAt < spacingMs) return;
-    if (this.#samples.push({ sequence, sentAt: now, delay: undefined }) > SAMPLES_KEPT) this.#samples.shift();
+    if (this.#samples.push({ sequence, askedAt: now, sentAt: now, delay: undefined }) > SAMPLES_KEPT)
+      this.#samples.shift();
   }
 
   /** Replies arrive in order, so the earlier pings that are still unanswered were lost. They count until now. */
@@ -70,6 +75,7 @@ export class PeerDelay {
       if (sample.delay === undefined) continue;
       this.latest = sample.delay;
       this.answeredAt = now;
+      this.currentAsOf = sample.askedAt;
     }
   }
 

@@ -237,7 +237,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
       done(new CodedError('invalid', 'none', message), 0);
       return;
     }
-    const peers = this.#interest.ofChannel(kind, channel);
+    const peers = this.#withOutdated(this.#interest.ofChannel(kind, channel));
     if (peers.size === 0) {
       if (!this.#queue.submit(kind, channel, payload, (receivers) => done(undefined, receivers))) {
         done(overloaded(), 0);
@@ -285,6 +285,24 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
     this.#ask(peers, bytes, ask, onCounted, (link) => this.#context.links.isNear(link), isRepeatedIfInDoubt);
   }
 
+  /**
+   * Adds the live peers whose announcements may be outdated here. A peer confirms a SUBSCRIBE without this node once it has
+   * waited in vain, so a node that lags would otherwise withhold the messages of that subscription.
+   */
+  #withOutdated(recipients: Recipients): Recipients {
+    const now = this.#context.now();
+    let all: Map<PeerInterest, number> | undefined;
+    for (const peer of this.#interest.peers) {
+      const { live, delay } = peer.link;
+      if (!live || now - delay.currentAsOf < SLOW_WAIT_MS.patient || recipients.has(peer)) continue;
+      all ??= new Map(recipients);
+      all.set(peer, 0);
+      // A large cluster seldom pings over an idle link.
+      delay.watchedUntil = Math.max(delay.watchedUntil, now + SLOW_WAIT_MS.patient);
+    }
+    return all ?? recipients;
+  }
+
   /** A peer that is down may have subscribers that it could not announce. */
   #notePublished(kind: TopicKind, channel: ByteString, recipients: Recipients): void {
     this.#published++;
@@ -300,8 +318,7 @@ export class PubSubHandler implements FamilyHandler, PubSubApi {
 
   countAnnounced(kind: TopicKind, name: ByteString): number {
     let count = this.#own.count(kind, name);
-    for (const { link, names } of this.#interest.peers)
-      if (link.up) count += names[kind]!.get(name) ?? 0;
+    for (const { link, names } of this.#interest.peers) if (link.up) count += names[kind]!.get(name) ?? 0;
     return count;
   }
 

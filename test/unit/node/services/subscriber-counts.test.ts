@@ -33,6 +33,19 @@ function begin(previousMember?: string) {
   return { cluster, clients, askWithin };
 }
 
+describe('a member that lags by more than SUBSCRIBE waits', () => {
+  it('still sends its messages to a new subscriber, and counts it', () => {
+    const cluster = new GrayCluster({ nodes: 3, partitionCount: 8, updates: OPERATIONS });
+    cluster.advance(1000, 50);
+    cluster.impair('n1', 'slow links', 1300);
+    cluster.advance(6000, 50);
+    const subscriber = new PumpedClient(cluster, 'n3');
+    subscriber.askAndWait('SUBSCRIBE late');
+    assert.equal(new PumpedClient(cluster, 'n1').askAndWait('PUBLISH late x'), ':1|');
+    assert.equal(subscriber.client.messages.length, 1);
+  });
+});
+
 describe('the subscribers of a slow member', () => {
   it('are counted without waiting for it, from each reply on', () => {
     const { cluster, clients, askWithin } = begin();
