@@ -146,11 +146,13 @@ export const NODE_THRESHOLDS: Thresholds = {
   'node/services/eviction/evictor.ts': { pagesMax: [1], urgentPagesMax: [2] },
   'node/services/eviction/sweep-cursor.ts': { pageRows: [3, 8], rangeRowsMin: [2, 8], rangesMax: [2] },
   'node/services/eviction/victim-sweep.ts': { sampleSize: [4, 16] },
+  'node/services/keyspace/scan-runner.ts': { ENTRIES_AFTER_SEEK: [1, 2] },
+  'node/services/keyspace/local-counts.ts': {
+    countEntries: [1, 2, 7],
+    countScannedMax: 'integration/large-listings',
+  },
   'node/services/keyspace/local-scans.ts': {
     pageEntries: [1, 2, 7],
-    countEntries: [1, 2, 7],
-    entriesAfterFeed: [1, 2],
-    countScannedMax: 'integration/large-listings',
     pageKeyBytesMax: [1, 40],
     pageRowsMax: [1, 3],
     // With the four rows for each of the page, this makes every slot a large one.

@@ -132,7 +132,7 @@ export class ClusterCount extends InFlightRequest {
       this.refusedBy(lane.node.self, 'unavailable');
     } else if (own !== undefined) {
       const wanted = (): boolean => !this.#finished && this.#timesAsked === asked;
-      this.#local.count(own, wanted, (error, count) => {
+      this.#local.counts.count(own, wanted, (error, count) => {
         if (!wanted()) return;
         if (error === undefined) this.countReply(lane.node.self, count);
         else this.refusedBy(lane.node.self, error.code);

@@ -86,7 +86,7 @@ export class KeyspaceResponder {
       return;
     }
     const wanted = stillWanted(this.#lane.node, link, timeoutMs);
-    this.#scans.count(ranges, wanted, (error, count) => {
+    this.#scans.counts.count(ranges, wanted, (error, count) => {
       if (!wanted()) return;
       const writer = error === undefined ? this.#lane.node.links.writer(link) : undefined;
       if (error !== undefined) refuse(this.#lane.node.links, link, id, error.code);
