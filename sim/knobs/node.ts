@@ -157,6 +157,8 @@ export const NODE_THRESHOLDS: Thresholds = {
     pageRowsMax: [1, 3],
     // With the four rows for each of the page, this makes every slot a large one.
     unindexedRowsMax: [0, -100_000],
+    unindexedSharedRowsMax: [0, -100_000],
+    skippedKeysMax: [1, 3],
   },
   'node/services/keyspace/slot-index.ts': { bucketBytes: [1, 150], insertionSortMax: [0, 2] },
   'node/services/keyspace/slot-indexes.ts': { passEntries: [1, 3], memoryShare: [0, 0.000_002] },

@@ -32,6 +32,8 @@ const FORWARD_REPLY = 13;
 const SCAN = 14;
 /** A SCAN with the time as of which keys expire. Release 0.5.0 does not know it. */
 const SCAN_AT = 132;
+/** A SCAN of one database, with or without such a time. See `PROTOCOL_VERSION_DATABASE_SCAN`. */
+const SCAN_DATABASE = 133;
 const SCAN_REPLY = 15;
 const COUNT = 16;
 const COUNT_REPLY = 17;
@@ -42,6 +44,9 @@ const REPAIR_WRITE = 18;
 const DATABASE_FLUSH_MARK = 19;
 /** One byte without an id. It directs the next message to the receiver's site lane. */
 const IN_SITE = 255;
+
+/** The first version in which a SCAN may name a database. */
+export const PROTOCOL_VERSION_DATABASE_SCAN = 11;
 
 export const TIMESTAMP_BYTES = 20;
 /** Flags of a READ. */
@@ -161,7 +166,10 @@ export interface MessageHandler<Peer> {
   flushedUpTo(peer: Peer, id: number, timestamp: Uint8Array, database: number | undefined): void;
   forward(peer: Peer, header: ForwardHeader, body: ByteReader): void;
   forwardReply(peer: Peer, id: number, status: number, body: ByteReader): void;
-  /** Requests about `count` keys, from position `cursor` up to the start of slot `slotEnd`. */
+  /**
+   * Requests about `count` keys, from position `cursor` up to the start of slot `slotEnd`.
+   * @param database undefined for all
+   */
   scan(
     peer: Peer,
     id: number,
@@ -170,6 +178,7 @@ export interface MessageHandler<Peer> {
     slotEnd: number,
     count: number,
     wall?: number,
+    database?: number,
   ): void;
   scanReply(peer: Peer, id: number, cursorNext: number, rows: readonly ScanRow[]): void;
   /** Requests the number of live rows in these slot ranges (pairs of start and end). */
@@ -374,13 +383,17 @@ export function writeScan(
   slotEnd: number,
   count: number,
   wall?: number,
+  database?: number,
 ): void {
-  header(writer, wall === undefined ? SCAN : SCAN_AT, id);
+  const typeForAll = wall === undefined ? SCAN : SCAN_AT;
+  header(writer, database === undefined ? typeForAll : SCAN_DATABASE, id);
   writer.u16(clampTimeout(timeoutMs));
   writer.u48(cursor);
   writer.u16(slotEnd);
   writer.u16(count);
+  if (database !== undefined) writer.u8(wall === undefined ? 0 : 1);
   if (wall !== undefined) writer.f64(wall);
+  if (database !== undefined) writer.u8(database);
 }
 
 export function writeScanReply(
@@ -534,6 +547,12 @@ function decodeMessage<Peer>(reader: ByteReader, peer: Peer, handler: MessageHan
     case SCAN_AT:
       handler.scan(peer, id, reader.u16(), reader.u48(), reader.u16(), reader.u16(), reader.f64());
       return;
+    case SCAN_DATABASE: {
+      const page = [reader.u16(), reader.u48(), reader.u16(), reader.u16()] as const;
+      const wall = reader.u8() === 1 ? reader.f64() : undefined;
+      handler.scan(peer, id, ...page, wall, reader.u8());
+      return;
+    }
     case SCAN_REPLY:
       handler.scanReply(peer, id, reader.u48(), readScanRows(reader));
       return;

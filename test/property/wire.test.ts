@@ -20,6 +20,7 @@ import {
   writeWriteCall,
 } from '../../src/node/execution/remote/call-codec.ts';
 import { ScriptRegistry } from '../../src/node/execution/script-registry.ts';
+import { databaseSlot } from '../../src/ring/databases.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { encodeRow } from '../../src/rows/row.ts';
 import { checkFrame, openFrame, sealFrame } from '../../src/wire/frame.ts';
@@ -119,6 +120,7 @@ const anyMessage: fc.Arbitrary<Sent> = fc.oneof(
     writer.blobEnd(at);
   }),
   message('scan', [u32, timeout, u48, u16, u16], wire.writeScan),
+  message('scan', [u32, timeout, u48, u16, u16, fc.option(u48, { nil: undefined }), u8], wire.writeScan),
   message('scanReply', [u32, u48, fc.array(scanRow, { maxLength: 5 })], wire.writeScanReply),
   message('count', [u32, timeout, fc.array(u16, { maxLength: 20 })], wire.writeCount),
   message('survey', [u32], wire.writeSurvey),
@@ -336,6 +338,21 @@ class FaultyPeer {
         writer.blobEnd(at);
       },
       () => wire.writeScan(writer, id, this.#number(), this.#number(), this.#number(), this.#number()),
+      () => {
+        const database = prng.below(18);
+        const slot = prng.pick([0, databaseSlot(database % 16)]);
+        const cursor = slot * 2 ** 32 + prng.u32();
+        wire.writeScan(
+          writer,
+          id,
+          1000,
+          cursor,
+          slot + prng.pick([1, 2]),
+          this.#number(),
+          undefined,
+          database,
+        );
+      },
       () => wire.writeScanReply(writer, id, this.#number(), list(row)),
       () =>
         wire.writeCount(

@@ -6,7 +6,7 @@
 import { CodedError } from '../../../base/errors.ts';
 import { mayListAll, type PartitionReadiness } from '../../../replica/partition-readiness.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
-import { DATABASE_COUNT } from '../../../ring/databases.ts';
+import { DATABASE_COUNT, databaseSlot } from '../../../ring/databases.ts';
 import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../../ring/slots.ts';
 import { compareTimestamps, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';
@@ -39,6 +39,13 @@ export function checkFlushMark(timestamp: Timestamp): void {
     throw new CodedError('protocol', 'none', 'a flush mark with a synthetic timestamp');
 }
 
+/** Returns true if the database exists, and may have keys in all of the slots. */
+function isRangeOf(database: number, slot: number, slotEnd: number): boolean {
+  return (
+    database === 0 || (database < DATABASE_COUNT && slot === databaseSlot(database) && slotEnd === slot + 1)
+  );
+}
+
 /** `MessageHandler` describes the parameters of the public methods. */
 export class KeyspaceResponder {
   readonly #lane: KeyspaceResponderLane;
@@ -57,11 +64,20 @@ export class KeyspaceResponder {
     slotEnd: number,
     count: number,
     wall?: number,
+    database?: number,
   ): void {
+    const slot = Math.floor(cursor / POSITIONS_PER_SLOT);
     if (slotEnd > SLOT_COUNT || cursor >= slotEnd * POSITIONS_PER_SLOT) {
       throw new CodedError('protocol', 'none', `a SCAN of slots up to ${slotEnd} from position ${cursor}`);
     }
-    if (!this.#lane.node.readiness.mayList(Math.floor(cursor / POSITIONS_PER_SLOT), slotEnd)) {
+    if (database !== undefined && !isRangeOf(database, slot, slotEnd)) {
+      throw new CodedError(
+        'protocol',
+        'none',
+        `a SCAN of database ${database} in slots ${slot} up to ${slotEnd}`,
+      );
+    }
+    if (!this.#lane.node.readiness.mayList(slot, slotEnd)) {
       refuse(this.#lane.node.links, link, id, 'unavailable');
       return;
     }
@@ -72,7 +88,7 @@ export class KeyspaceResponder {
       if (error !== undefined) refuse(this.#lane.node.links, link, id, error.code);
       else if (writer !== undefined) writeScanReply(writer, id, cursorNext, rows);
     };
-    this.#scans.scan(cursor, slotEnd, count, wanted, done, wall);
+    this.#scans.scan(cursor, slotEnd, count, wanted, done, wall, database);
   }
 
   count(link: Link, id: number, timeoutMs: number, ranges: readonly number[]): void {

@@ -2,16 +2,11 @@
 
 import type { CodedError } from '../../../base/errors.ts';
 import type { Storage, StorageEntry } from '../../../ports/storage.ts';
-import {
-  ALL_DATABASES,
-  DATABASE_COUNT,
-  databaseOf,
-  databasePrefix,
-  slotOfCountPosition,
-} from '../../../ring/databases.ts';
+import { ALL_DATABASES, DATABASE_COUNT, slotOfCountPosition } from '../../../ring/databases.ts';
 import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
-import { isFeedRowKey, keyScanFrom } from '../../../rows/feed-rows.ts';
+import { databaseOfRow, rowRangeOf, seekTargetAfter } from '../../../rows/database-rows.ts';
+import { keyScanFrom } from '../../../rows/feed-rows.ts';
 import { isHeadKey, type RowKey, rowKeySlot, slotStart } from '../../../rows/key.ts';
 import type { CountDone } from '../../api/api.ts';
 import { type Barrier, ENTRIES_AFTER_SEEK, type IsWanted, type ScanRunner } from './scan-runner.ts';
@@ -129,8 +124,7 @@ export class LocalCounts {
     const slot = slotOfCountPosition(countPosition);
     const from = slotStart(slot);
     const to = slotStart(slot + 1);
-    const own = from + databasePrefix(countPosition - SLOT_COUNT);
-    const ownEnd = `${own.slice(0, -1)}~`;
+    const [own, ownEnd] = rowRangeOf(countPosition - SLOT_COUNT);
     const known = this.#knownRows([slot, slot + 1]);
     const isLarge = known > countScannedMax;
     const left = countPosition + 1 < end ? [countPosition + 1, end, ...others] : others;
@@ -190,7 +184,7 @@ export class LocalCounts {
       for (const entry of entries) {
         const slot = rowKeySlot(entry.key);
         while (slot >= ranges[range + 1]!) range += 2;
-        if (slot >= ranges[range]! && databaseOf(entry.key, 2) === 0 && this.#isLiveKey(entry)) live++;
+        if (slot >= ranges[range]! && databaseOfRow(entry.key) === 0 && this.#isLiveKey(entry)) live++;
       }
       if (entries.length < limit) {
         done(undefined, live);
@@ -198,8 +192,9 @@ export class LocalCounts {
       }
       const last = entries.at(-1)!.key;
       const start = slotStart(ranges[range]!);
-      const next = last < start ? start : keyScanFrom(last);
-      const nextLimit = isFeedRowKey(last) ? ENTRIES_AFTER_SEEK : Math.min(countEntries, 4 * limit);
+      const target = seekTargetAfter(last, 0);
+      const next = last < start ? start : (target ?? keyScanFrom(last));
+      const nextLimit = target !== undefined ? ENTRIES_AFTER_SEEK : Math.min(countEntries, 4 * limit);
       this.#runner.later(() => this.#countPage(ranges, range, next, live, wanted, done, nextLimit));
     });
   }

@@ -4,6 +4,9 @@
  * R replicas list their keys from a position on, and report how far their lists reach. The result ends at the shortest reach. A
  * key's newest timestamp determines whether it is live; with siblings, any live version suffices, and the key is reported as disputed.
  *
+ * A replica lists only the scan's database, unless it runs release 0.6.0 or earlier. Each list has all rows of that database up to its
+ * reach, so both kinds can be merged, and the keys of other databases are dropped here.
+ *
  * A replica that is lost or refuses is replaced by another, and so is a slow one if possible. The read fails only if none is left.
  */
 
@@ -18,7 +21,7 @@ import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../../ring/slots.ts';
 import type { Table } from '../../../ring/table.ts';
 import { compareTimestamps } from '../../../rows/row.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';
-import { type ScanRow, writeScan } from '../../../wire/messages.ts';
+import { PROTOCOL_VERSION_DATABASE_SCAN, type ScanRow, writeScan } from '../../../wire/messages.ts';
 import type { ScanEntry } from '../../api/api.ts';
 import type { Group } from '../../logged/layout.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
@@ -50,7 +53,7 @@ export interface FoundKeys {
 export interface RunKeys extends FoundKeys {
   /** The position up to which the keys are complete. */
   readonly reach: number;
-  /** The number of keys that were read, including dead ones and those of other databases. */
+  /** The number of keys that were read, including dead ones. */
   readonly examined: number;
 }
 
@@ -276,6 +279,7 @@ export class RunScan extends InFlightRequest {
 
   #ask(peer: NodeId): void {
     const lane = this.#lane;
+    const { database, lockedAt } = this.#scope;
     if (peer === lane.node.self) {
       if (!lane.node.readiness.mayList(Math.floor(this.#cursor / POSITIONS_PER_SLOT), this.#slotEnd)) {
         this.refusedBy(peer, 'unavailable');
@@ -288,14 +292,16 @@ export class RunScan extends InFlightRequest {
         if (error === undefined) this.scanReply(lane.node.self, cursorNext, rows);
         else this.refusedBy(lane.node.self, error.code);
       };
-      this.#local.scan(this.#cursor, this.#slotEnd, this.#count, wanted, done, this.#scope.lockedAt);
+      this.#local.scan(this.#cursor, this.#slotEnd, this.#count, wanted, done, lockedAt, database);
       return;
     }
     const writer = lane.node.links.writerTo(peer);
     const timeoutMs = this.deadline - lane.node.now();
-    const wall = lane.node.links.hasOlderMember ? undefined : this.#scope.lockedAt;
+    const wall = lane.node.links.hasOlderMember ? undefined : lockedAt;
+    const takesDatabase = (lane.node.links.get(peer)?.version ?? 0) >= PROTOCOL_VERSION_DATABASE_SCAN;
+    const only = takesDatabase ? database : undefined;
     if (writer === undefined) this.peerLost(peer);
-    else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count, wall);
+    else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count, wall, only);
   }
 
   override scanReply(peer: NodeId, cursorNext: number, rows: readonly ScanRow[]): void {
@@ -321,11 +327,11 @@ export class RunScan extends InFlightRequest {
     const diverged: Set<ByteString> = new Set();
     for (const page of this.#pages) {
       for (const row of page.rows.slice(equal)) {
-        if (!isInRange(row)) continue;
+        if (!isInRange(row) || !this.#isListed(row.key)) continue;
         const known = newest.get(row.key);
         if (known === undefined || takesPrecedence(row, known)) newest.set(row.key, row);
         if (known !== undefined && isDisputed(row, known)) disputed.add(row.key);
-        if (known !== undefined && hasDiverged(row, known) && this.#isListed(row.key)) diverged.add(row.key);
+        if (known !== undefined && hasDiverged(row, known)) diverged.add(row.key);
       }
     }
     const entries: ScanEntry[] = [];
