@@ -117,14 +117,14 @@ function countDatabases(sources: KeySources, done: KeyspaceCallback): void {
 }
 
 /**
- * Formats the section. Tools read the first three values by position. `subexpiry` is not counted and is
- * always 0.
+ * Formats the section. Tools read the first three values by position, so an unknown one is -1 instead of missing.
+ * `subexpiry` is not counted and is always 0.
  */
 export function keyspaceFields(keyspace: Keyspace): readonly (readonly [string, string])[] {
   return [...keyspace]
     .filter(([, { keys }]) => keys > 0)
     .sort(([a], [b]) => a - b)
-    .map(([database, { keys, expires, averageTtlMs }]) => [
+    .map(([database, { keys, expires = -1, averageTtlMs = -1 }]) => [
       `db${database}`,
       `keys=${keys},expires=${expires},avg_ttl=${averageTtlMs},subexpiry=0`,
     ]);

@@ -98,7 +98,8 @@ export class KeyCount {
       return;
     }
     const { stats } = sample;
-    done({ ...stats, keys, expires: Math.round((stats.expires * keys) / stats.keys) });
+    const expires = stats.expires === undefined ? undefined : Math.round((stats.expires * keys) / stats.keys);
+    done({ ...stats, keys, expires });
     if (now - sample.at < sampleRefreshMs) return;
     sample.at = now;
     this.#takeSample(sources, keys, () => {});

@@ -23,12 +23,12 @@ export function statisticsOptions(node: NodeApi): RequestOptions {
   return { policy: { r, w, strict: false } };
 }
 
-/** The values of one line of INFO keyspace. */
+/** The values of one line of INFO keyspace. The last two are undefined if the sample failed before it had read a key. */
 export interface KeyStats {
   readonly keys: number;
-  readonly expires: number;
+  readonly expires: number | undefined;
   /** The mean TTL of the keys that have one, or 0 if there are none. */
-  readonly averageTtlMs: number;
+  readonly averageTtlMs: number | undefined;
 }
 
 /** Up to this many keys are read in full. */
@@ -58,8 +58,9 @@ export function sampleKeys(
     const onPage: ScanDone = (error, page) => {
       for (const { key } of page?.entries ?? []) found.add(key);
       const isEnough = isFromStart ? page?.cursor === 0 || found.size >= keysMax : --left === 0;
+      const isComplete = error === undefined && isEnough;
       if (error !== undefined || isEnough || node.monotonic() >= deadline)
-        readAll(sources, keys, [...found], done);
+        readAll(sources, keys, [...found], isComplete, done);
       else scanFrom(isFromStart ? page!.cursor : randomCursor());
     };
     const options = { ...statisticsOptions(node), timeoutMs: deadline - node.monotonic() };
@@ -67,29 +68,37 @@ export function sampleKeys(
   };
   const randomCursor = (): number =>
     Math.floor((server.random.u32() / 2 ** 32) * SLOT_COUNT) * POSITIONS_PER_SLOT;
-  if (keys === 0) readAll(sources, keys, [], done);
+  if (keys === 0) readAll(sources, keys, [], true, done);
   else scanFrom(isFromStart ? 0 : randomCursor());
 }
 
+/** @param isComplete false if the scan for the sample failed or ran out of time */
 function readAll(
   { node }: KeySources,
   keys: number,
   sample: readonly ByteString[],
+  isComplete: boolean,
   done: (stats: KeyStats) => void,
 ): void {
   let left = sample.length;
   let seen = 0;
   let expiring = 0;
   let ttlMs = 0;
-  const end = (): void =>
-    done({
-      keys,
-      expires: seen === 0 ? 0 : Math.round((keys * expiring) / seen),
-      averageTtlMs: expiring === 0 ? 0 : Math.round(ttlMs / expiring),
-    });
+  let hasFailed = !isComplete;
+  const end = (): void => {
+    if (seen === 0 && hasFailed) done({ keys, expires: undefined, averageTtlMs: undefined });
+    else {
+      done({
+        keys,
+        expires: seen === 0 ? 0 : Math.round((keys * expiring) / seen),
+        averageTtlMs: expiring === 0 ? 0 : Math.round(ttlMs / expiring),
+      });
+    }
+  };
   if (left === 0) end();
   for (const key of sample) {
-    node.read(key, withoutValue(statisticsOptions(node)), (_, row) => {
+    node.read(key, withoutValue(statisticsOptions(node)), (error, row) => {
+      if (error !== undefined) hasFailed = true;
       if (row !== undefined) {
         const expireAt = rowExpireAt(row);
         seen++;

@@ -70,11 +70,14 @@ async function changesOf({ session, transactions }: Master): Promise<{ info: str
 export async function keyCountsOf({ session, slots }: Master): Promise<Map<number, KeyCount>> {
   const counts: Map<number, KeyCount> = new Map();
   const info = await infoOf(session, 'keyspace');
-  for (const [, database, keys, expiring, rest] of info.matchAll(/^db(\d+):keys=(\d+),expires=(\d+)(.*)/gm)) {
+  for (const [, database, keys, expiring, rest] of info.matchAll(
+    /^db(\d+):keys=(\d+),expires=(-?\d+)(.*)/gm,
+  )) {
     const withExpiringFields = /(?:subexpiry|keys_with_volatile_items)=(\d+)/.exec(rest!)?.[1] ?? 0;
     counts.set(Number(database), {
       keys: Number(keys),
-      expiring: Number(expiring) + Number(withExpiringFields),
+      // Dure reports -1 if it does not know the number.
+      expiring: expiring === '-1' ? Number(keys) : Number(expiring) + Number(withExpiringFields),
     });
   }
   if (info !== '') return counts;

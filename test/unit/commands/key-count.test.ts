@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { CodedError } from '../../../src/base/errors.ts';
 import type { CountDone, RequestOptions } from '../../../src/node/api/api.ts';
 import { SLOT_COUNT } from '../../../src/ring/slots.ts';
 import { FakeNode } from '../../support/fake-node.ts';
@@ -155,6 +156,44 @@ describe('the key count', () => {
     }
     assert.equal(samples, 1);
     assert.match(client.ask('info keyspace'), /db0:keys=10,expires=5,/);
+  });
+
+  for (const database of [0, 1]) {
+    it(`of database ${database} comes with expiry figures of -1, not 0, while no key can be sampled`, () => {
+      const timeout = new CodedError('deadline-exceeded', 'none', 'too late');
+      const failures: ((node: FakeNode) => void)[] = [
+        (node) => {
+          node.scan = (_cursor, _count, _options, done) => done(timeout, undefined);
+        },
+        (node) => {
+          node.scan = (cursor, _count, _options, done) => {
+            node.now += 600;
+            done(undefined, { cursor: cursor + 1, entries: [] });
+          };
+        },
+        (node) => {
+          node.read = (_key, _options, done) => done(timeout, undefined);
+        },
+      ];
+      for (const fail of failures) {
+        const node = new FakeNode();
+        const { scan, read } = node;
+        const { client } = fakeServer(node);
+        client.ask(`select ${database}`);
+        client.ask('set k v ex 1000');
+        fail(node);
+        for (const command of ['info', 'info', 'info keyspace'])
+          assert.match(client.ask(command), new RegExp(`db${database}:keys=1,expires=-1,avg_ttl=-1,`));
+        Object.assign(node, { scan, read });
+        assert.match(client.ask('info keyspace'), new RegExp(`db${database}:keys=1,expires=1,avg_ttl=\\d+,`));
+      }
+    });
+  }
+
+  it('comes with expiry figures of 0 if the keys have vanished before the sample', () => {
+    const node = new FullNode();
+    node.keysPerSlot = 1;
+    assert.match(fakeServer(node).client.ask('info keyspace'), /db0:keys=16384,expires=0,avg_ttl=0,/);
   });
 
   it('of an empty store starts no scan for a sample', () => {
