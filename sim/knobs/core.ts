@@ -68,6 +68,7 @@ export const CORE_THRESHOLDS: Thresholds = {
   'engine/recovery.ts': { rewriteChunkBytes: [512, 4096] },
   'engine/row-cache.ts': { pageBytesMax: [128, 1024] },
   'engine/scratch-block.ts': { SCRATCH_BYTES_MAX: [100, 1000] },
+  'engine/scratch-files.ts': { writingBytesMax: [0, 200] },
   'engine/sstable-row.ts': { SSTABLE_BLOCK_BYTES: [1, 200] },
   'engine/sstable-writer.ts': { hashesPerYield: [1, 20] },
   'engine/storage.ts': { memtablesMax: [2], taskCostPerIteration: [10, 40] },

@@ -52,6 +52,7 @@ import { openStore, type UnflushedWal } from './recovery.ts';
 import { RowCache } from './row-cache.ts';
 import { countMemtableRows, countRows } from './row-count.ts';
 import { SCRATCH_BYTES_MAX } from './scratch-block.ts';
+import { ScratchFiles } from './scratch-files.ts';
 import { EngineSnapshot } from './snapshot.ts';
 import { type Task, TaskRunner } from './task.ts';
 import { traceLookup } from './trace.ts';
@@ -123,6 +124,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
   readonly durable = true;
   readonly prefetcher: Prefetcher = this;
   readonly inspector: StorageInspector = this;
+  readonly scratch: ScratchFiles;
   readonly referenceBytesMin: number;
   onReopened: (() => void) | undefined = undefined;
   readonly #disk: Disk;
@@ -213,6 +215,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
       onLoss: () => this.#lossFound(),
     };
     const found = openStore(disk, options.random, treeOptions, options.hasLostPower);
+    this.scratch = new ScratchFiles(disk, this.#freeBytes);
     this.#keys = found.keys;
     this.#rowCache = new RowCache(rowCacheBytes, found.keys);
     this.#tree = found.tree;
@@ -415,7 +418,9 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     if (this.#failure !== undefined || this.#isClosing) return;
     this.#wal.tick();
     this.#freeBytes = this.#disk.freeBytes();
-    if ((this.#wal.bytesRejected > 0 || this.#isOutOfSpace) && this.#tree.pins.bytesObsolete > 0)
+    const isFull = this.#wal.bytesRejected > 0 || this.#isOutOfSpace;
+    this.scratch.tick(this.#freeBytes, isFull);
+    if (isFull && this.#tree.pins.bytesObsolete > 0)
       this.#failSnapshots(
         new CodedError('storage-full', 'none', 'the disk is full, so the snapshot was given up'),
       );
@@ -489,6 +494,7 @@ export class EngineStorage implements Storage, Prefetcher, StorageInspector {
     // The callback of an earlier operation may issue another one before `close` completes.
     this.#failure ??= new CodedError('unavailable', 'fail', 'the store is closed');
     this.#failSnapshots(this.#failure);
+    this.scratch.close();
     this.#wal.close();
     this.#tree.close();
     for (const { file } of this.#unflushed) file.close();

@@ -187,6 +187,27 @@ export interface StorageInspector {
   flushMemtable(done: (error?: CodedError) => void): void;
 }
 
+/** Temporary data that does not fit into memory. It is no part of the store, and does not survive a restart. */
+export interface ScratchSpace {
+  /** Returns an empty file, which costs nothing until its first append. */
+  create(): ScratchFile;
+  /** Calls `proceed` once few appends wait for the device. A bulk writer waits for this, or its appends may be refused. */
+  afterWrites(proceed: () => void): void;
+}
+
+export interface ScratchFile {
+  /** True once the file is closed, a read has failed, or the engine has taken the space back. It must not be read then. */
+  readonly isLost: boolean;
+  /** Stores a copy, which is readable at once, and returns its offset. Returns undefined if the disk is too full or too slow. */
+  append(bytes: Uint8Array): number | undefined;
+  /**
+   * Returns the bytes of one append. They are never overwritten.
+   * @throws CodedError if they are unreadable or damaged
+   */
+  read(at: number, length: number): Uint8Array;
+  close(): void;
+}
+
 export interface Storage {
   /** Name of the engine, for INFO: `memory`, `disk`, … */
   readonly engine: string;
@@ -239,6 +260,8 @@ export interface Storage {
   readonly syncOverdueMs?: number;
   /** Omitted by engines that read no files. */
   readonly prefetcher?: Prefetcher;
+  /** Omitted by engines that write no files. */
+  readonly scratch?: ScratchSpace;
   /** Omitted by engines that are not LSM trees. */
   readonly inspector?: StorageInspector;
   /**

@@ -1,27 +1,31 @@
 /**
- * The keys of one large slot in scan order, each with the header of its row.
+ * The keys of one large slot in scan order, each with the header of its row: an external distribution sort that is done on demand.
  *
- * An index covers a range of the slot's positions, which is the whole slot unless `shrink` has narrowed it. Its invariant is that it has
- * every key in that range: either with the header that a pass over storage has read, or marked as changed since the pass began.
+ * The index divides the slot's positions into *buckets*, whose keys are sorted only when they are read. A bucket that is wholly in memory
+ * is halved when it is full. When memory is short, buckets are *spilled* to a scratch file, and from then on they only grow. A spilled
+ * bucket that has become too large to read in one step is *reloaded* when a scan reaches it: its records are added again, which divides
+ * it into as many buckets as memory holds. That is over a thousand, so a record is rarely written more than twice.
  *
- * The keys are in a binary trie of their positions. A leaf is a *bucket* of a few kilobytes, whose keys are sorted only when they are
- * read. So no step of building or reading an index takes time that grows with the slot.
+ * If spilling is impossible, the index narrows its range of positions instead. Its invariant is that it has every key in that range, except
+ * during a pass or a reload: either with the header that a pass over storage has read, or marked as changed since the pass began.
  */
 
 import { assert } from '../../../base/assert.ts';
-import { ByteReader, ByteWriter, byteString } from '../../../base/bytes.ts';
 import { murmur3 } from '../../../base/murmur3.ts';
+import type { ScratchFile } from '../../../ports/storage.ts';
 import { POSITIONS_PER_SLOT } from '../../../ring/slots.ts';
 import { type RowKey, rowKeySlot, rowKeyUserKey } from '../../../rows/key.ts';
-import { ROW_HEADER_BYTES, type Row } from '../../../rows/row.ts';
+import type { Row } from '../../../rows/row.ts';
+import { Bucket, type ChunkPlace, forEachRecord, readChunk, recordBytesOf } from './index-bucket.ts';
 
-/** A bucket of this size is divided. */
-const bucketBytes = 4096;
-/** The memory of a bucket's objects, and that of a changed key beside its text. */
-const bucketOverheadBytes = 400;
-const changeOverheadBytes = 64;
-/** A record is a hash (u32), a row key with its length (u32), and a header. */
-const recordOverheadBytes = 8 + ROW_HEADER_BYTES;
+/** A bucket in memory is halved at this size. A spilled one is reloaded at twice the size. */
+const bucketBytes = 16 * 1024;
+/** A bucket with so few records is read whole, however long its keys are. */
+const undividedRecordsMax = 4;
+/** The memory of a bucket without its records. */
+const bucketOverheadBytes = 160;
+/** The most buckets that one page reads. */
+const pageBucketsMax = 128;
 
 export interface PlacedKey {
   readonly position: number;
@@ -50,174 +54,208 @@ export function sortByPosition(keys: PlacedKey[]): PlacedKey[] {
   return keys;
 }
 
-/** The positions in [from, end). A node has either halves or keys. */
-class TrieNode {
-  readonly from: number;
+/** A part of an index that can be read at once. */
+export interface IndexPart {
+  /** The position behind it. */
   readonly end: number;
-  halves: readonly [TrieNode, TrieNode] | undefined = undefined;
-  records: ByteWriter | undefined = undefined;
-  changed: Set<RowKey> | undefined = undefined;
-  /** The size of the records and changed keys. */
-  bytes = 0;
-
-  constructor(from: number, end: number) {
-    this.from = from;
-    this.end = end;
-  }
-
-  /** Returns the keys at `from` and later, unsorted. */
-  keys(from: number): PlacedKey[] {
-    const keys: PlacedKey[] = [];
-    const slotFrom = this.from - (this.from % POSITIONS_PER_SLOT);
-    const reader = this.records && new ByteReader(this.records.view());
-    while (reader !== undefined && reader.remaining > 0) {
-      const position = slotFrom + reader.u32();
-      const length = reader.u32();
-      const rowKey = byteString(reader.bytes, reader.offset, reader.offset + length);
-      reader.skip(length);
-      const header = reader.raw(ROW_HEADER_BYTES);
-      if (position >= from && !this.changed?.has(rowKey)) keys.push({ position, rowKey, header });
-    }
-    for (const rowKey of this.changed ?? []) {
-      const position = scanPositionOf(rowKey);
-      if (position >= from) keys.push({ position, rowKey, header: undefined });
-    }
-    return keys;
-  }
-
-  add({ position, rowKey, header }: PlacedKey): void {
-    if (header === undefined) {
-      this.changed ??= new Set();
-      this.changed.add(rowKey);
-    } else {
-      this.records ??= new ByteWriter(bucketBytes);
-      this.records.u32(position % POSITIONS_PER_SLOT);
-      this.records.u32(rowKey.length);
-      this.records.rawText(rowKey);
-      this.records.raw(header.subarray(0, ROW_HEADER_BYTES));
-    }
-    this.bytes += sizeOf(rowKey, header);
-  }
-
-  clear(): void {
-    this.records = undefined;
-    this.changed = undefined;
-    this.bytes = 0;
-  }
-
-  get memoryBytes(): number {
-    const bufferBytes = this.records?.bytes.length ?? bucketBytes;
-    return this.bytes === 0 ? 0 : bucketOverheadBytes + Math.max(bufferBytes, this.bytes);
-  }
+  /**
+   * Yields the keys from a position to the end, in order. The index must not change meanwhile.
+   * @throws CodedError if the scratch file is unreadable
+   */
+  keysFrom(position: number): Iterable<PlacedKey>;
 }
 
-function sizeOf(rowKey: RowKey, header: Row | undefined): number {
-  return rowKey.length + (header === undefined ? changeOverheadBytes : recordOverheadBytes);
+/** Keys with the same position stay in one bucket, however large it gets. */
+function isDivisible({ from, end }: Bucket): boolean {
+  return end - from > 1;
+}
+
+function needsReload(bucket: Bucket): boolean {
+  const isLarge = bucket.cost > 2 * bucketBytes && bucket.count > undividedRecordsMax;
+  return isLarge && bucket.lastChunk !== undefined && isDivisible(bucket);
 }
 
 export class SlotIndex {
   readonly slot: number;
-  readonly #root: TrieNode;
-  /** The position for which the index was made. It always stays within the range. */
-  readonly #origin: number;
-  #from: number;
-  #end: number;
-  #bytes = 0;
+  /** The position of hash 0. */
+  readonly #slotFrom: number;
+  readonly #file: ScratchFile | undefined;
+  /** In order and without gaps. */
+  readonly #buckets: Bucket[] = [new Bucket(0, POSITIONS_PER_SLOT)];
+  /** The buckets with records in memory, by the age of the oldest. */
+  readonly #resident: Set<Bucket> = new Set();
+  #residentBytes = 0;
+  /** The hash of the latest request. It always stays within the range. */
+  #origin: number;
+  /** The next chunk of the reload in progress. */
+  #reloading: ChunkPlace | undefined = undefined;
 
-  constructor(origin: number) {
+  constructor(origin: number, file?: ScratchFile) {
     this.slot = Math.floor(origin / POSITIONS_PER_SLOT);
-    this.#origin = origin;
-    this.#from = this.slot * POSITIONS_PER_SLOT;
-    this.#end = this.#from + POSITIONS_PER_SLOT;
-    this.#root = new TrieNode(this.#from, this.#end);
+    this.#slotFrom = this.slot * POSITIONS_PER_SLOT;
+    this.#origin = origin - this.#slotFrom;
+    this.#file = file;
   }
 
   /** The position behind the range. */
   get end(): number {
-    return this.#end;
+    return this.#slotFrom + this.#buckets.at(-1)!.end;
   }
 
   get memoryBytes(): number {
-    return this.#bytes;
+    return this.#buckets.length * bucketOverheadBytes + this.#residentBytes;
+  }
+
+  /** True if spilled keys are gone, so that the index must not be read. */
+  get isLost(): boolean {
+    return this.#file?.isLost === true;
   }
 
   covers(position: number): boolean {
-    return position >= this.#from && position < this.#end;
+    return position >= this.#slotFrom + this.#buckets[0]!.from && position < this.end;
   }
+
+  close(): void {
+    this.#file?.close();
+  }
+
+  // Adding keys.
 
   /**
    * Adds a key, unless it is outside the range. A change takes precedence over a header, whichever is added first.
    * @param header undefined to mark the key as changed
    */
   add(rowKey: RowKey, header: Row | undefined): void {
-    const position = scanPositionOf(rowKey);
-    if (!this.covers(position)) return;
-    let bucket = this.#bucketAt(position);
-    if (bucket.changed?.has(rowKey)) return;
-    // Keys with the same position stay in one bucket, however large it gets.
-    if (
-      bucket.bytes > 0 &&
-      bucket.bytes + sizeOf(rowKey, header) > bucketBytes &&
-      bucket.end - bucket.from > 1
-    ) {
-      this.#divide(bucket);
-      bucket = this.#bucketAt(position);
-    }
-    this.#addTo(bucket, { position, rowKey, header });
+    const hash = scanPositionOf(rowKey) - this.#slotFrom;
+    if (!this.covers(this.#slotFrom + hash)) return;
+    const at = this.#indexOf(hash);
+    if (this.#buckets[at]!.isChanged(rowKey)) return;
+    const bucket = this.#withRoom(at, hash, recordBytesOf(rowKey));
+    const before = bucket.residentBytes;
+    bucket.add(hash, rowKey, header);
+    this.#grown(bucket, before);
   }
 
-  #addTo(bucket: TrieNode, key: PlacedKey): void {
-    this.#bytes -= bucket.memoryBytes;
-    bucket.add(key);
-    this.#bytes += bucket.memoryBytes;
+  #addRecords(records: Uint8Array): void {
+    forEachRecord(records, (hash, at, end) => {
+      if (this.covers(this.#slotFrom + hash))
+        this.#copy(this.#withRoom(this.#indexOf(hash), hash, end - at), records, at, end);
+    });
   }
 
-  #divide(bucket: TrieNode): void {
-    const keys = bucket.keys(0);
+  #copy(bucket: Bucket, records: Uint8Array, at: number, end: number): void {
+    const before = bucket.residentBytes;
+    bucket.copy(records, at, end);
+    this.#grown(bucket, before);
+  }
+
+  #grown(bucket: Bucket, bytesBefore: number): void {
+    if (bytesBefore === 0) this.#resident.add(bucket);
+    this.#residentBytes += bucket.residentBytes - bytesBefore;
+  }
+
+  /** Returns the bucket for a new record: the given one, or one of its halves if it is full. */
+  #withRoom(index: number, hash: number, bytes: number): Bucket {
+    const bucket = this.#buckets[index]!;
+    const isFull = bucket.count > 0 && bucket.cost + bytes > bucketBytes;
+    if (!isFull || bucket.lastChunk !== undefined || !isDivisible(bucket)) return bucket;
+    this.#halve(index);
+    return this.#buckets[this.#indexOf(hash)]!;
+  }
+
+  /** Replaces a bucket by its halves, which get only the records that are in memory. */
+  #halve(index: number): void {
+    const bucket = this.#buckets[index]!;
     const middle = (bucket.from + bucket.end) / 2;
-    const [low, high] = [new TrieNode(bucket.from, middle), new TrieNode(middle, bucket.end)];
-    this.#clear(bucket);
-    bucket.halves = [low, high];
-    for (const key of keys) this.#addTo(key.position < middle ? low : high, key);
+    const [low, high] = [new Bucket(bucket.from, middle), new Bucket(middle, bucket.end)];
+    this.#buckets.splice(index, 1, low, high);
+    this.#forget(bucket, bucket.residentBytes);
+    for (const records of bucket.residentRecords())
+      forEachRecord(records, (hash, at, end) => this.#copy(hash < middle ? low : high, records, at, end));
   }
 
-  #clear(bucket: TrieNode): void {
-    this.#bytes -= bucket.memoryBytes;
-    bucket.clear();
+  #forget(bucket: Bucket, residentBytes: number): void {
+    this.#resident.delete(bucket);
+    this.#residentBytes -= residentBytes;
   }
 
-  #bucketAt(position: number): TrieNode {
-    let node = this.#root;
-    while (node.halves !== undefined) node = node.halves[position < node.halves[0].end ? 0 : 1];
-    return node;
-  }
-
-  /**
-   * Removes a bucket from the range: the first if it is before the origin, because a scan moves forward, and otherwise the last.
-   * Returns false if only the origin's bucket is left.
-   */
-  shrink(): boolean {
-    const first = this.#bucketAt(this.#from);
-    const last = this.#bucketAt(this.#end - 1);
-    if (first === last) return false;
-    if (first.end <= this.#origin) {
-      this.#from = first.end;
-      this.#clear(first);
-    } else {
-      this.#end = last.from;
-      this.#clear(last);
+  #indexOf(hash: number): number {
+    let low = 0;
+    for (let high = this.#buckets.length - 1; low < high;) {
+      const middle = (low + high) >>> 1;
+      if (this.#buckets[middle]!.end <= hash) low = middle + 1;
+      else high = middle;
     }
-    assert(this.covers(this.#origin), 'an index keeps the position for which it was made');
+    return low;
+  }
+
+  // Freeing memory.
+
+  /** Frees some memory. Returns false if that is impossible. */
+  release(): boolean {
+    // Once the buckets themselves take half of the memory, further spills would write ever smaller chunks.
+    const hasTooManyBuckets = 2 * this.#residentBytes < this.memoryBytes;
+    return hasTooManyBuckets ? this.#narrow() || this.#spill() : this.#spill() || this.#narrow();
+  }
+
+  #spill(): boolean {
+    const bucket = this.#resident.values().next().value;
+    if (bucket === undefined || this.#file === undefined) return false;
+    const { residentBytes } = bucket;
+    if (!bucket.spill(this.#file)) return false;
+    this.#forget(bucket, residentBytes);
     return true;
   }
 
-  /** Yields the keys from a position to the end of the range, in order. The index must not change meanwhile. */
-  *keysFrom(position: number): Generator<PlacedKey> {
+  /** Removes a bucket from the range: the first if it is before the origin, because a scan moves forward, and otherwise the last. */
+  #narrow(): boolean {
+    const buckets = this.#buckets;
+    if (buckets.length === 1) return false;
+    const bucket = buckets[0]!.end <= this.#origin ? buckets.shift()! : buckets.pop()!;
+    this.#forget(bucket, bucket.residentBytes);
+    assert(this.covers(this.#slotFrom + this.#origin), 'an index keeps the position of its latest request');
+    return true;
+  }
+
+  // Reading.
+
+  /** Returns the part that begins at a position, or begins a reload and returns undefined. */
+  seek(position: number): IndexPart | undefined {
     assert(this.covers(position), 'an index is read only within its range');
-    for (let at = position; at < this.#end;) {
-      const bucket = this.#bucketAt(at);
-      yield* sortByPosition(bucket.keys(at));
-      at = bucket.end;
+    assert(this.#reloading === undefined && !this.isLost, 'only a complete index is read');
+    this.#origin = position - this.#slotFrom;
+    const first = this.#indexOf(this.#origin);
+    const ahead = this.#buckets.slice(first, first + pageBucketsMax);
+    const unready = ahead.findIndex(needsReload);
+    if (unready === 0) {
+      this.#reloading = ahead[0]!.lastChunk;
+      // This ensures progress even if memory is so short that the halves are spilled at once.
+      this.#halve(first);
+      return undefined;
+    }
+    const ready = unready < 0 ? ahead : ahead.slice(0, unready);
+    return { end: this.#slotFrom + ready.at(-1)!.end, keysFrom: (from) => this.#keysOf(ready, from) };
+  }
+
+  /**
+   * Continues the reload with about so many bytes. Returns true if it is complete.
+   * @throws CodedError if the scratch file is unreadable
+   */
+  reload(bytesMax: number): boolean {
+    assert(this.#file !== undefined, 'only a spilled bucket is reloaded');
+    for (let bytes = 0; this.#reloading !== undefined && bytes < bytesMax;) {
+      const { records, previous, cost } = readChunk(this.#file, this.#reloading);
+      this.#addRecords(records);
+      this.#reloading = previous;
+      bytes += cost;
+    }
+    return this.#reloading === undefined;
+  }
+
+  *#keysOf(buckets: readonly Bucket[], from: number): Generator<PlacedKey> {
+    for (const bucket of buckets) {
+      for (const { hash, rowKey, header } of bucket.keysFrom(from - this.#slotFrom, this.#file))
+        yield { position: this.#slotFrom + hash, rowKey, header };
     }
   }
 }

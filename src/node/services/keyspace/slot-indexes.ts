@@ -2,22 +2,25 @@
  * Builds the indexes of the large slots that are being scanned, and keeps them current and within a limit of memory.
  *
  * A scan orders a slot's keys by hash and storage does not, so without an index each page would read the whole slot. That may be a
- * database with millions of keys. One pass over the slot builds an index, which then serves the following pages of all scans. If the
- * slot does not fit the limit, the index covers only the positions that come next, and a later page starts another pass.
+ * database with millions of keys. One pass over the slot builds an index, which then serves the following pages of all scans. What
+ * does not fit the limit goes to a scratch file. Only if there is none, as with the memory engine or a full disk, does the index cover
+ * just the positions that come next, and a later page starts another pass.
  */
 
 import { assert } from '../../../base/assert.ts';
-import type { CodedError } from '../../../base/errors.ts';
+import { CodedError, caught } from '../../../base/errors.ts';
 import type { Storage, StorageEntry } from '../../../ports/storage.ts';
 import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { POSITIONS_PER_SLOT } from '../../../ring/slots.ts';
 import { keyScanFrom } from '../../../rows/feed-rows.ts';
 import { isHeadKey, type RowKey, rowKeySlot, slotStart } from '../../../rows/key.ts';
 import { ROW_HEADER_BYTES } from '../../../rows/row.ts';
-import { SlotIndex } from './slot-index.ts';
+import { type IndexPart, SlotIndex } from './slot-index.ts';
 
-/** The entries that a pass reads in one event-loop iteration. */
+/** The most entries that a pass reads in one event-loop iteration. */
 const passEntries = 2048;
+/** About so many bytes of keys are added to an index in one iteration, by a pass or a reload. */
+const stepBytes = 256 * 1024;
 /** The share of `NodeLimits.requestBytesMax` that all indexes may take. */
 const memoryShare = 0.25;
 /** An index is dropped after this long without use, and after the shorter time if memory is needed. */
@@ -27,13 +30,13 @@ const keptUnderPressureMs = 1000;
 export interface IndexRequest {
   readonly position: number;
   readonly wanted: () => boolean;
-  /** Receives an index that covers the position, which it must read at once; or undefined if the request is no longer wanted. */
-  readonly done: (result: SlotIndex | CodedError | undefined) => void;
+  /** Receives the part of an index that begins at the position, which it must read at once; or undefined if the request is no longer wanted. */
+  readonly done: (result: IndexPart | CodedError | undefined) => void;
 }
 
 interface Entry {
   readonly index: SlotIndex;
-  /** The requests that wait for the pass. Undefined once it has ended. */
+  /** The requests that wait for the pass or for a reload. Undefined while neither is in progress. */
   waiting: IndexRequest[] | undefined;
   /** The rows that the pass has read, less the changes since it began. */
   credit: number;
@@ -77,22 +80,47 @@ export class SlotIndexes {
     return this.#bySlot.has(slot);
   }
 
-  /** Answers at once if a complete index covers the position, and otherwise after a pass. */
+  /** Answers at once if an index can be read at the position, and otherwise after a pass or a reload. */
   request(request: IndexRequest): void {
     const slot = Math.floor(request.position / POSITIONS_PER_SLOT);
     const covering = this.#entriesOf(slot).filter(({ index }) => index.covers(request.position));
-    const found = covering.find(({ waiting }) => waiting === undefined) ?? covering[0];
-    const entry = found ?? { index: new SlotIndex(request.position), waiting: [], credit: 0, usedAt: 0 };
+    const entry = covering.find(({ waiting }) => waiting === undefined) ?? covering[0];
+    if (entry === undefined) {
+      this.#beginPass(slot, request);
+      return;
+    }
     this.#touch(entry);
-    if (entry.waiting === undefined) request.done(entry.index);
-    else entry.waiting.push(request);
-    if (found !== undefined) return;
+    if (entry.waiting !== undefined) entry.waiting.push(request);
+    else if (entry.index.isLost) {
+      this.#drop(entry);
+      this.request(request);
+    } else this.#serve(entry, request);
+  }
+
+  #serve(entry: Entry, request: IndexRequest): void {
+    const part = this.#resizing(entry.index, (index) => index.seek(request.position));
+    if (part !== undefined) {
+      request.done(part);
+      return;
+    }
+    entry.waiting = [request];
+    this.#makeRoom();
+    this.#continue(entry, () => this.#reload(entry));
+  }
+
+  #beginPass(slot: number, request: IndexRequest): void {
     // A scan that has come to the end of an index needs its memory for the next.
     for (const other of this.#entriesOf(slot))
       if (other.index.end === request.position && other.waiting === undefined) this.#drop(other);
+    const index = new SlotIndex(request.position, this.#host.storage.scratch?.create());
+    const entry: Entry = { index, waiting: [request], credit: 0, usedAt: 0 };
+    this.#touch(entry);
+    this.#bytes += index.memoryBytes;
     // From now on the index is told of changes, and the pass sees those that were submitted earlier.
     this.#bySlot.set(slot, [...this.#entriesOf(slot), entry]);
-    this.#readPage(entry, slotStart(slot));
+    this.#makeRoom();
+    // The first page is short, because the keys may be long.
+    this.#readPage(entry, slotStart(slot), Math.ceil(passEntries / 8));
   }
 
   #entriesOf(slot: number): readonly Entry[] {
@@ -106,39 +134,76 @@ export class SlotIndexes {
   }
 
   /** A pass outlasts requests that time out, so that their retries find it further on. */
-  #readPage(entry: Entry, from: RowKey): void {
-    if (!this.#entries.has(entry)) return;
-    const limit = passEntries;
+  #readPage(entry: Entry, from: RowKey, limit: number): void {
     const query = { from, to: slotStart(entry.index.slot + 1), limit, headsOnly: true };
     this.#host.storage.range(query, (error, rows) => {
       if (!this.#entries.has(entry)) return;
       if (error !== undefined) {
-        this.#drop(entry);
-        for (const { done } of this.#endPass(entry)) done(error);
+        this.#fail(entry, error);
         return;
       }
-      for (const row of rows) if (isListedRow(row)) this.#add(entry, row.key, row.value);
+      this.#resizing(entry.index, (index) => {
+        for (const row of rows) if (isListedRow(row)) index.add(row.key, row.value);
+      });
       entry.credit += rows.length;
       this.#makeRoom();
-      if (rows.length === limit) {
-        this.#releaseUnwanted(entry);
-        this.#host.later(() => this.#readPage(entry, keyScanFrom(rows.at(-1)!.key)));
+      if (rows.length < limit) {
+        this.#resume(entry);
         return;
       }
-      // The range may no longer cover the position of a request that came later than the first.
-      for (const request of this.#endPass(entry)) this.request(request);
+      const keyBytes = rows.reduce((sum, { key }) => sum + key.length, 0);
+      const nextLimit = Math.min(passEntries, Math.ceil((limit * stepBytes) / keyBytes));
+      const next = keyScanFrom(rows.at(-1)!.key);
+      this.#continue(entry, () => this.#readPage(entry, next, nextLimit));
     });
   }
 
-  #endPass(entry: Entry): readonly IndexRequest[] {
+  #reload(entry: Entry): void {
+    const isComplete = this.#resizing(entry.index, (index) => caught(() => index.reload(stepBytes)));
+    if (isComplete instanceof CodedError) {
+      this.#fail(entry, isComplete);
+      return;
+    }
+    this.#makeRoom();
+    if (isComplete) this.#resume(entry);
+    else this.#continue(entry, () => this.#reload(entry));
+  }
+
+  /** Runs the next step of a pass or a reload in a later iteration, once the disk has caught up with the spills. */
+  #continue(entry: Entry, step: () => void): void {
+    this.#releaseUnwanted(entry);
+    const run = (): void => {
+      if (!this.#entries.has(entry)) return;
+      if (!entry.index.isLost) step();
+      else {
+        this.#drop(entry);
+        this.#resume(entry);
+      }
+    };
+    const { scratch } = this.#host.storage;
+    if (scratch === undefined) this.#host.later(run);
+    else scratch.afterWrites(() => this.#host.later(run));
+  }
+
+  /** Repeats the waiting requests, because the range may no longer cover their positions, or they may need a reload. */
+  #resume(entry: Entry): void {
+    for (const request of this.#endWait(entry)) this.request(request);
+  }
+
+  #fail(entry: Entry, error: CodedError): void {
+    this.#drop(entry);
+    for (const { done } of this.#endWait(entry)) done(error);
+  }
+
+  #endWait(entry: Entry): readonly IndexRequest[] {
     const { waiting } = entry;
-    assert(waiting !== undefined, 'a pass ends once');
+    assert(waiting !== undefined, 'a pass or a reload ends once');
     entry.waiting = undefined;
     return waiting;
   }
 
   #releaseUnwanted(entry: Entry): void {
-    const { wanted = [], unwanted = [] } = Object.groupBy(this.#endPass(entry), (request) =>
+    const { wanted = [], unwanted = [] } = Object.groupBy(this.#endWait(entry), (request) =>
       request.wanted() ? 'wanted' : 'unwanted',
     );
     entry.waiting = wanted;
@@ -146,10 +211,12 @@ export class SlotIndexes {
     for (const { done } of unwanted) done(undefined);
   }
 
-  #add({ index }: Entry, rowKey: RowKey, header: Uint8Array | undefined): void {
-    this.#bytes -= index.memoryBytes;
-    index.add(rowKey, header);
-    this.#bytes += index.memoryBytes;
+  /** Runs `change`, and accounts for the memory that the index gains or loses. */
+  #resizing<T>(index: SlotIndex, change: (index: SlotIndex) => T): T {
+    const before = index.memoryBytes;
+    const result = change(index);
+    this.#bytes += index.memoryBytes - before;
+    return result;
   }
 
   /** Called for every row that is submitted to storage. */
@@ -159,12 +226,12 @@ export class SlotIndexes {
     for (const entry of entries) {
       // Each changed key costs a lookup. After this many, a new pass is cheaper, and costs each write only one row.
       if (--entry.credit < 0 && entry.waiting === undefined) this.#drop(entry);
-      else this.#add(entry, rowKey, undefined);
+      else this.#resizing(entry.index, (index) => index.add(rowKey, undefined));
     }
     this.#makeRoom();
   }
 
-  /** Drops idle indexes, and then narrows the largest, so that concurrent scans share the memory and none evicts another's index. */
+  /** Drops idle indexes, and then takes memory from the largest, so that concurrent scans share the memory and none evicts another's index. */
   #makeRoom(): void {
     const bytesMax = memoryShare * this.#host.requestBytesMax;
     if (this.#bytes <= bytesMax) return;
@@ -173,9 +240,7 @@ export class SlotIndexes {
       const { index } = this.#entries
         .values()
         .reduce((a, b) => (b.index.memoryBytes > a.index.memoryBytes ? b : a));
-      const before = index.memoryBytes;
-      if (!index.shrink()) return;
-      this.#bytes += index.memoryBytes - before;
+      if (!this.#resizing(index, () => index.release())) return;
     }
   }
 
@@ -194,6 +259,7 @@ export class SlotIndexes {
     else this.#bySlot.set(slot, others);
     this.#entries.delete(entry);
     this.#bytes -= memoryBytes;
+    entry.index.close();
   }
 
   /** Storage may have gained or lost rows without notice, so every index is built again. */

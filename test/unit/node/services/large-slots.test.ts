@@ -2,11 +2,15 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { SimVolume, VOLUME_PROFILE_IDLE } from '../../../../sim/world/disk-volume.ts';
+import { Schedule } from '../../../../sim/world/schedule.ts';
 import { ByteWriter } from '../../../../src/base/bytes.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { Prng } from '../../../../src/base/prng.ts';
+import { ScratchFiles } from '../../../../src/engine/scratch-files.ts';
 import { LocalScans } from '../../../../src/node/services/keyspace/local-scans.ts';
 import { SlotIndex, scanPositionOf } from '../../../../src/node/services/keyspace/slot-index.ts';
+import type { DiskFile } from '../../../../src/ports/disk.ts';
 import { LOG_SILENT } from '../../../../src/ports/log.ts';
 import { Replica } from '../../../../src/replica/replica.ts';
 import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../../../src/ring/slots.ts';
@@ -112,6 +116,34 @@ class World {
   }
 }
 
+/** Its storage has scratch files, whose writes complete later. */
+class DiskWorld extends World {
+  readonly volume = new SimVolume(new Schedule(), new Prng(1), {
+    ...VOLUME_PROFILE_IDLE,
+    writeLaterShare: 0.5,
+    writeBackShare: 0,
+  });
+  readonly scratch: ScratchFiles;
+  readonly files: DiskFile[] = [];
+
+  constructor(keys: readonly string[], indexBytes: number) {
+    super(keys, indexBytes);
+    const disk = this.volume.open();
+    const create = disk.create.bind(disk);
+    disk.create = (name) => this.files[this.files.push(create(name)) - 1]!;
+    this.scratch = new ScratchFiles(disk, 0);
+    Object.assign(this.storage, { scratch: this.scratch });
+  }
+
+  override step(): boolean {
+    return super.step() || this.volume.schedule.step(Number.POSITIVE_INFINITY);
+  }
+
+  get bytesSpilled(): number {
+    return this.files.reduce((sum, { size }) => sum + size, 0);
+  }
+}
+
 test('a scan lists each key once, and reads each row a few times, whatever the sizes of the slots and pages', () => {
   for (const [size, count] of [
     [1, 10],
@@ -129,7 +161,7 @@ test('a scan lists each key once, and reads each row a few times, whatever the s
   }
 });
 
-test('a slot beyond the limit of memory is listed in several passes, also by concurrent scans', () => {
+test('without scratch files, a slot beyond the limit of memory is listed in several passes, also by concurrent scans', () => {
   const keys = [...keysOf('{a}', 30_000), ...keysOf('{b}', 30_000)];
   const world = new World(keys, MiB);
   assert.deepEqual(world.list(500), keys.toSorted());
@@ -152,11 +184,107 @@ test('a slot beyond the limit of memory is listed in several passes, also by con
   assert.equal(world.scans.indexes.memoryBytes, 0);
 });
 
+test('a slot of many times the limit of memory is read once, for a scan and for pages at random positions', () => {
+  for (const [prefix, size] of [
+    ['{a}', 5000],
+    ['{a}', 60_000],
+    [`{a}${'k'.repeat(4096)}`, 1000],
+  ] as const) {
+    const keys = keysOf(prefix, size);
+    const world = new DiskWorld(keys, MiB / 4);
+    assert.deepEqual(world.list(20), keys.toSorted());
+    const positions = keys.map((key) => scanPositionOf(rowKeyOf(key)));
+    const prng = new Prng(size);
+    for (let i = 0; i < 100; i++) {
+      const at = prng.below(size);
+      assert.equal(world.pages(1, positions[at]).next().value[0], keys[at]);
+    }
+    assert.ok(world.rowsRead < size + 500, `${world.rowsRead} rows for ${size}`);
+    assert.ok(world.peakBytes <= MiB / 4);
+    assert.ok(world.bytesSpilled > 0 && world.bytesSpilled < 3 * size * (prefix.length + 50));
+
+    world.now += 60_000;
+    world.scans.indexes.tick();
+    assert.equal(world.scans.indexes.memoryBytes, 0);
+    assert.throws(() => world.files[0]!.read(0, new Uint8Array(1)), /closed/);
+  }
+});
+
+test('a slot that fits into memory is not spilled', () => {
+  const world = new DiskWorld(keysOf('{a}', 2000), MiB / 4);
+  assert.equal(world.list(100).length, 2000);
+  assert.equal(world.files.length, 0);
+});
+
+test('a scan that deletes what it lists reads a spilled slot once', () => {
+  const keys = keysOf('{a}', 20_000);
+  const world = new DiskWorld(keys, MiB / 8);
+  const found: string[] = [];
+  for (const page of world.pages(100)) {
+    found.push(...page);
+    for (const key of page) world.remove(key);
+  }
+  assert.deepEqual(found.sort(), keys.toSorted());
+  assert.ok(world.rowsRead < 1.1 * keys.length, `${world.rowsRead}`);
+  assert.ok(world.peakBytes <= MiB / 8);
+  assert.deepEqual(world.list(100), []);
+});
+
+test('an index whose buckets alone would exceed the limit forgets those that the scan has passed', () => {
+  const keys = keysOf(`{a}${'k'.repeat(4096)}`, 4000);
+  const world = new DiskWorld(keys, MiB / 8);
+  assert.deepEqual(world.list(20), keys.toSorted());
+  assert.ok(world.rowsRead < 1.1 * keys.length, `${world.rowsRead}`);
+  assert.ok(world.peakBytes <= MiB / 8);
+  world.pages(20).next();
+  assert.ok(world.rowsRead > 2 * keys.length, `${world.rowsRead}`);
+});
+
+test('a scan is complete although the disk fills up, or fails to write, at any step', () => {
+  const keys = keysOf('{a}', 8000);
+  const faults = [
+    (world: DiskWorld) => world.scratch.tick(0, true),
+    (world: DiskWorld) => world.scratch.tick(1, false),
+    (world: DiskWorld) => world.volume.writesFail++,
+  ];
+  const world = new DiskWorld(keys, MiB / 12);
+  for (const fault of faults) {
+    for (const faultAt of [1, 4, 7, 12]) {
+      world.scans.indexes.storageReopened();
+      world.scratch.tick(0, false);
+      world.volume.writesFail = 0;
+      let steps = 0;
+      world.meanwhile = () => ++steps === faultAt && fault(world);
+      assert.deepEqual(world.list(500), keys.toSorted());
+    }
+  }
+  assert.ok(world.peakBytes <= MiB / 12);
+});
+
+test('a damaged scratch file fails one page, and the index is built again', () => {
+  // The first is found by a page, and the second by a reload.
+  for (const size of [3000, 20_000]) {
+    const world = new DiskWorld(keysOf('{a}', size), MiB / 8);
+    world.pages(10).next();
+    const file = world.files[0]!;
+    file.write(0, new Uint8Array(file.size), () => {});
+    while (world.step());
+    const middle =
+      (Math.floor(scanPositionOf(rowKeyOf('{a}')) / POSITIONS_PER_SLOT) + 0.25) * POSITIONS_PER_SLOT;
+    assert.throws(() => [...world.pages(10, middle)], { code: 'corrupt' });
+    assert.equal(world.list(500).length, size);
+  }
+});
+
 test('a page shows the writes, removals and expiries since its index was begun', () => {
-  for (const indexBytes of [64 * MiB, MiB / 8]) {
+  for (const [Kind, indexBytes] of [
+    [World, 64 * MiB],
+    [World, MiB / 8],
+    [DiskWorld, MiB / 16],
+  ] as const) {
     const prng = new Prng(1);
     const live = new Set(keysOf('{a}', 5000));
-    const world = new World([...live], indexBytes);
+    const world = new Kind([...live], indexBytes);
     const change = (): void => {
       const key = `{a}${prng.below(7000)}`;
       const kind = prng.pick(['set', 'set', 'remove', 'expire']);
