@@ -63,6 +63,7 @@ export class LuaState {
   /** The main state. */
   readonly main: number;
   readonly #buffer: number;
+  readonly #bufferBytes: number = bufferBytes;
   /** Holds strings copied out of the machine: command arguments and replies. */
   readonly #slab: Slab = new Slab();
   readonly #lengthAt: number;
@@ -79,7 +80,7 @@ export class LuaState {
     this.machine = new LuaMachine(bytesMax);
     this.api = this.machine.exports;
     this.main = this.api.luaL_newstate();
-    this.#buffer = this.api.malloc(bufferBytes);
+    this.#buffer = this.api.malloc(this.#bufferBytes);
     this.#lengthAt = this.api.malloc(8);
     const { api, main } = this;
     for (const open of [api.luaopen_base, api.luaopen_string, api.luaopen_table, api.luaopen_math])
@@ -122,7 +123,7 @@ export class LuaState {
 
   /** Returns space in the machine's memory for a string on its way into Lua. Pass it to `#release` afterwards. */
   #spaceFor(length: number): number {
-    return length <= bufferBytes ? this.#buffer : this.#allocate(length);
+    return length <= this.#bufferBytes ? this.#buffer : this.#allocate(length);
   }
 
   #release(pointer: number): void {
