@@ -160,8 +160,19 @@ export const NODE_THRESHOLDS: Thresholds = {
     unindexedSharedRowsMax: [0, -100_000],
     skippedKeysMax: [1, 3],
   },
-  'node/services/keyspace/slot-index.ts': { bucketBytes: [1, 150], insertionSortMax: [0, 2] },
-  'node/services/keyspace/slot-indexes.ts': { passEntries: [1, 3], memoryShare: [0, 0.000_002] },
+  'node/services/keyspace/slot-index.ts': {
+    bucketBytes: [1, 150],
+    undividedRecordsMax: [1],
+    // Without it, a small limit of memory narrows an index to one bucket before that is spilled.
+    bucketOverheadBytes: [0],
+    pageBucketsMax: [1, 2],
+    insertionSortMax: [0, 2],
+  },
+  'node/services/keyspace/slot-indexes.ts': {
+    passEntries: [1, 3],
+    stepBytes: [1, 100],
+    memoryShare: [0, 0.000_002],
+  },
   'node/services/keyspace/cluster-scan.ts': {
     RUNS_IN_FLIGHT_MAX: [1, 2],
     roundsMax: [1, 2],
@@ -169,6 +180,7 @@ export const NODE_THRESHOLDS: Thresholds = {
   },
   'node/services/keyspace/keyspace-requests.ts': { readsInFlightMax: [1, 2] },
   'node/services/pubsub/delivery-queue.ts': { costMax: [1, 5] },
+  'node/services/pubsub/held-messages.ts': { HELD_BYTES_MAX: 'unit/node/services/subscriber-counts' },
   'node/services/snapshots/cluster-snapshot.ts': { partitionsAhead: [1, 2], pageRowsDefault: [1, 3] },
   'node/services/snapshots/external-sort.ts': { stepRecords: [1, 3], cachedBlocksMax: [1] },
   // So many steps have one row each.

@@ -11,6 +11,7 @@ import type { StatusResponse } from '../../src/http/status.ts';
 import { skipWithoutApiServer } from '../support/api-server.ts';
 import { type ChartReleases, useControlPlane } from '../support/chart-release.ts';
 import { addressOf } from '../support/fake-kubelet.ts';
+import { DURE, run } from '../support/process.ts';
 import { delay } from '../support/wait.ts';
 
 const guide = readFileSync(new URL('../../docs/operating/kubernetes.md', import.meta.url), 'utf8');
@@ -91,6 +92,16 @@ describe('restarts on Kubernetes', { skip: skipWithoutApiServer() }, () => {
     await cluster.until(async () => (await cluster.status('shop-0'))?.fault === '', 'the new pod');
     await cluster.sh('kubectl -n data delete pod shop-1 shop-2');
     await cluster.rolledOut();
+    // The survivor cannot know that it has every write.
+    await cluster.until(
+      async () => (await cluster.status('shop-0'))?.lostMajority !== undefined,
+      'a refusal',
+    );
+    const accepted = await run(
+      [...DURE, 'node', 'accept-loss', '--yes', '--node', `${addressOf('shop-0')}:${cluster.port + 2000}`],
+      { env: { DURE_PASSWORD: await cluster.password() } },
+    );
+    assert.equal(accepted.code, 0, accepted.stderr);
     await assertNoneLost();
   });
 
