@@ -15,7 +15,7 @@ import type { LoggedLane } from './dependencies.ts';
 import type { Elections } from './elections.ts';
 import type { FeedRange } from './feed/stored-feed.ts';
 import type { Group, GroupLayout } from './layout.ts';
-import type { LoanKey } from './loan-key.ts';
+import { type LoanKey, laneOf, partitionOf } from './loan-key.ts';
 import type { Answer, RequestMessage } from './messages.ts';
 import type { FallbackRecord } from './origin/fallback-record.ts';
 
@@ -25,16 +25,24 @@ import type { FallbackRecord } from './origin/fallback-record.ts';
  */
 export type LoanReport = readonly [loanKey: LoanKey, epoch: number, requests: number, unloggedChange: number];
 
+/** A key whose blocked clients are on their way to its next leader, with the `since` of each (`leader/moving-waits.ts`). */
+export type MovingKey = readonly [loanKey: LoanKey, key: Uint8Array, waits: readonly number[]];
+
 /**
  * The reply to `lend`: the index of the entry that records the loans, the owner's recent requests for each partition, the rows that
- * the wide leader asked for, as `fetch` returns them, and the owner's flush marks.
+ * the wide leader asked for, as `fetch` returns them, the owner's flush marks, and the blocked clients. Those are absent if either
+ * node has protocol 10. `arriving` lists the partitions that were not lent already.
  */
 export type LendReply = readonly [
   index: number,
   requests: readonly number[],
   rows: UpdateReply,
   flushes: UpdateReply,
+  moving?: readonly [arriving: readonly LoanKey[], keys: readonly MovingKey[]],
 ];
+
+/** The leading null tells it from a list of flush marks. */
+export type ReleaseReply = readonly [tag: null, flushes: UpdateReply, moving: readonly MovingKey[]];
 
 /** Takes the place of a partition's requests in a `LendReply`, if the owner has not lent it. */
 export const DECLINED = -1;
@@ -78,7 +86,10 @@ export type Control =
       /** So many of the last partitions are borrowed ahead. The owner declines those for which it would have to wait. */
       readonly ahead?: number | undefined;
     }
-  /** An owner asks the wide leader to return its partitions. The wide leader replies with one of `RECALLED` for each loan. */
+  /**
+   * An owner asks the wide leader to return its partitions. The wide leader replies with one of `RECALLED` for each loan, and from
+   * protocol 11 on with the list of `MovingKey` after those.
+   */
   | {
       readonly type: 'recall';
       readonly loans: readonly LoanReport[];
@@ -110,7 +121,8 @@ export type Control =
     }
   /**
    * Group `to` is about to take over partitions, and waits until their previous owner has stopped serving them and has delivered
-   * their rows. Both groups would otherwise serve the same keys. The previous owner replies with its flush marks.
+   * their rows. Both groups would otherwise serve the same keys. The previous owner replies with its flush marks. From protocol 11 on,
+   * it replies with a `ReleaseReply` if blocked clients move too.
    */
   | { readonly type: 'release'; readonly to: number; readonly epoch: number }
   /** Raises the group's time to `atLeast`, and replies with that time and its rows of the change feed up to it (`feed/feed-control.ts`). The reply to `feed-end` waits for a confirmation of the ballot. */
@@ -246,4 +258,11 @@ export function mayCommit(environment: Environment, group: Group): boolean {
     (member) => links.isLive(member) && environment.inabilityOf(member, group) === undefined,
   );
   return able.length >= group.quorum;
+}
+
+/** Returns true if group `to` owns a partition in this node's epoch, and has got it from group `from`. */
+export function isHandedOver(environment: Environment, loanKey: LoanKey, from: number, to: number): boolean {
+  const { plans, topology } = environment.lane(laneOf(loanKey));
+  const plan = plans.of(topology.read.firstSlotOf(partitionOf(loanKey)));
+  return environment.layout.ownerOf(plan)?.id === to && environment.layout.mirrorOf(plan)?.id === from;
 }

@@ -16,14 +16,18 @@ import type { UpdateReply } from '../../api/api.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { nextTimestamp, observeTime, observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import type { Condition } from '../../execution/batches/job.ts';
+import type { ReturnReason } from '../../execution/remote/returned-request.ts';
 import type { GroupsContext } from '../context.ts';
 import {
   type Control,
   DECLINED,
   type Environment,
+  isHandedOver,
   type LendReply,
   liveCountOf,
+  type MovingKey,
   mayCommit,
+  type ReleaseReply,
 } from '../environment.ts';
 import { answerChanges } from '../feed/feed-control.ts';
 import { type LoanKey, laneOf, partitionOf } from '../loan-key.ts';
@@ -45,12 +49,21 @@ export interface ControlledLeader {
   readonly executor: Executor;
   readonly transfers: Transfers;
   readonly wake: () => void;
+  passOnWaits(isLeaving: (loanKey: LoanKey) => boolean, reason: ReturnReason): MovingKey[];
+}
+
+/** The first peer protocol in which a partition's blocked clients are named to its next leader. */
+const movingWaitsVersion = 11;
+
+export function knowsMovingWaits({ self, links }: GroupsContext, id: NodeId | undefined): boolean {
+  return id === self || (id !== undefined && (links.get(id)?.version ?? 0) >= movingWaitsVersion);
 }
 
 /** Returns the steps of one control request. They begin once the log has reached the request's epoch. @throws CodedError */
 export function* runControl(
   leader: ControlledLeader,
   [json = BYTES_EMPTY, rows = BYTES_EMPTY]: readonly Uint8Array[],
+  sender: NodeId | undefined,
 ): ControlSteps {
   const { draft } = leader;
   const {
@@ -65,15 +78,22 @@ export function* runControl(
     case 'settle':
       return yield* settle(draft, control);
     case 'lend':
-      return yield* lend(leader, control, rows);
+      return yield* lend(leader, control, rows, sender);
     case 'recall': {
       const used = leader.executor.lockedLoanKeys();
       const answers = control.loans.map((report) =>
         leader.executor.ownership.ensureBorrower().recall(report, used.has(report[0])),
       );
+      const returned = new Set(
+        control.loans.filter((_, at) => answers[at] === 'returned').map(([loanKey]) => loanKey),
+      );
+      // A loan from this group itself moves nothing.
+      const isMove = returned.size > 0 && control.owner !== replica.group.id;
+      const moving = isMove ? leader.passOnWaits((loanKey) => returned.has(loanKey), 'moved') : [];
       // The owner serves a returned partition as soon as it has this reply, so it must have all rows of the loan by then.
       if (answers.includes('returned')) yield* delivered(draft, draft.index, control.owner);
-      return answers.map((answer) => RECALLED.indexOf(answer));
+      const codes = answers.map((answer) => RECALLED.indexOf(answer));
+      return moving.length > 0 && knowsMovingWaits(context, sender) ? [...codes, moving] : codes;
     }
     case 'deliver': {
       const received = readRows(new ByteReader(rows));
@@ -87,12 +107,13 @@ export function* runControl(
       draft.write(received, control.isCopy ? 'copied' : 'delivered');
       const returned = leader.executor.ownership.lender.loanKeysReturnedBy(control.returned ?? []);
       if (returned.length > 0) draft.change({ type: 'reclaim', units: returned });
+      draft.moving.takeOver((loanKey) => returned.includes(loanKey));
       // The sender forgets the rows once it has this reply. If a power loss then took this group's entry, no log would have them.
       return yield* durable(leader, draft.index);
     }
     case 'fetch':
       return answerFetch(draft, control, new ByteReader(rows));
-    case 'release':
+    case 'release': {
       // This group may have passed over the requested epoch and be in a later one, in which it serves the partitions again. A
       // reply would then let the other group serve them too.
       requireEpoch(state, control.epoch);
@@ -102,7 +123,12 @@ export function* runControl(
         state.pauses.size === 0 && [...state.loans.values()].every(({ epoch }) => epoch >= control.epoch);
       draft.coverLocalRows();
       yield* delivered(draft, draft.index, control.to);
-      return carriedFlushesOf(state);
+      const isLeaving = (loanKey: LoanKey): boolean =>
+        isHandedOver(draft.environment, loanKey, replica.group.id, control.to);
+      const moving = leader.passOnWaits(isLeaving, 'moved');
+      if (moving.length === 0 || !knowsMovingWaits(context, sender)) return carriedFlushesOf(state);
+      return [null, carriedFlushesOf(state), moving] satisfies ReleaseReply;
+    }
     case 'look-up':
       return lookUpRows(draft.environment, replica, rows, (loanKey) =>
         leader.executor.ownership.requests.add(loanKey),
@@ -240,6 +266,7 @@ function* lend(
   leader: ControlledLeader,
   { id, flushes = [], ahead = 0, ...loan }: Extract<Control, { type: 'lend' }>,
   keys: Uint8Array,
+  sender: NodeId | undefined,
 ): ControlSteps {
   const { draft, executor } = leader;
   const { state, replica, environment } = draft;
@@ -271,6 +298,12 @@ function* lend(
   );
   const units = loan.units.filter((_, at) => requests[at] !== DECLINED);
   for (const batch of usersOf(units)) batch.invalidate();
+  const { lender } = executor.ownership;
+  // If a partition was lent already, its clients are at the wide leader, and this leader's records of them are outdated.
+  const leaving = new Set(units.filter((loanKey) => lender.isLentBy(loanKey, id)));
+  const moving = leader.passOnWaits((loanKey) => leaving.has(loanKey), 'lent');
+  // Only a recall brings blocked clients back, so requests do not wait for the end of such a loan.
+  for (const [loanKey] of moving) lender.kept(loanKey);
   draft.coverLocalRows();
   draft.change({ ...loan, units });
   // The borrower reads the lent keys from this group's replicas, so a majority must have stored all earlier rows. The loan
@@ -284,5 +317,6 @@ function* lend(
   yield () => context.now() >= until || replica.log.appliedBy(responsiveCount()) >= end;
   if (id === undefined) return end;
   const rows = answerFetch(draft, { index: end, epoch: loan.epoch, flushes }, new ByteReader(keys));
-  return [end, requests, rows, carriedFlushesOf(state)] satisfies LendReply;
+  const reply = [end, requests, rows, carriedFlushesOf(state)] as const satisfies LendReply;
+  return knowsMovingWaits(context, sender) ? [...reply, [[...leaving], moving]] : reply;
 }

@@ -31,6 +31,7 @@ import type { GroupReplica } from '../replica/group-replica.ts';
 import { GroupState } from '../replica/group-state.ts';
 import { ArgumentBudget } from './argument-budget.ts';
 import type { Job, OriginSession } from './job.ts';
+import { MovingWaits } from './moving-waits.ts';
 import { DERIVED_BEFORE_WAIT, Overlay } from './overlay.ts';
 import { ParkedJobs } from './parked-jobs.ts';
 import { ReceiptBudget } from './receipt-budget.ts';
@@ -73,6 +74,7 @@ export class Draft {
   readonly replies: ReplyBudget;
   readonly arguments: ArgumentBudget;
   readonly parked: ParkedJobs;
+  readonly moving: MovingWaits;
   /** The bytes of the rows and results that this iteration has produced. */
   bytes = 0;
   /** The last entry whose rows this iteration's jobs have read from the overlay. Their results must wait for its commit. */
@@ -98,6 +100,7 @@ export class Draft {
     this.replies = new ReplyBudget(environment.context.limits.largeBytesInFlightMax);
     this.arguments = new ArgumentBudget(environment.context.limits.requestBytesMax);
     this.parked = new ParkedJobs(environment.context);
+    this.moving = new MovingWaits(environment.context);
     this.state = new GroupState({ ...replica.state.checkpoint(), receipts: [] });
     this.#loggedTime = this.state.time;
     environment.context.identity.hlc.observe(this.state.time.time, this.state.time.logical);

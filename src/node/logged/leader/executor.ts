@@ -216,6 +216,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   admit(job: Job, batch: LeaderBatch): 'run' | 'wait' | CodedError {
     const { previous } = job;
     if (job.batch !== batch && this.#yieldsToWoken(job)) return 'wait';
+    if (this.draft.moving.excludes(job, batch)) return 'wait';
     if (previous === undefined) return 'run';
     if (previous.status === 'refused' || (previous.phase === 'pending' && previous.batch !== batch))
       return 'wait';

@@ -29,6 +29,8 @@ export class JobWait {
   isQueued = false;
   /** True once the leader has arranged to tell the origin that the job is parked. */
   isAnnounced = false;
+  /** True if the job was returned from its queues, so that the next leader of its keys awaits it (`moving-waits.ts`). */
+  hasDeparted = false;
   /** True if a batch has unparked the job to serve it after a write. If that run is discarded, the job is parked again. */
   isPulled = false;
   /** True if the job's keys may have changed since its latest run. It must then run again instead of being parked. */

@@ -47,6 +47,9 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
     const access = this.#ownership.access(lane, job, state);
     if (typeof access === 'function')
       return !isDeclared && this.#awaitedLoans.add(batch, state, access) ? 'remote' : access;
+    const { moving } = this.#draft;
+    const haveArrived = moving.isEmpty ? undefined : moving.holdOf(state.key, job, batch);
+    if (haveArrived !== undefined) return haveArrived;
     // A blind write, such as a plain SET, does not depend on the key's previous value, so the leader does not read the row.
     state.isBlind = isDeclared && job.transaction!.isBlind;
     if (state.isBlind) return 'loaded';
@@ -90,8 +93,9 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
       const lacking = rest.filter((state) => !this.#readBorrowed(lane, state));
       fetchRows({ draft: this.#draft, ownership: this.#ownership }, lane, lacking, batch, done);
     };
-    this.#awaitedLoans.wait(batch, (areHeld) => {
-      if (!areHeld) giveUp();
+    this.#awaitedLoans.wait(batch, (areHeld, awaited) => {
+      // A key whose loan has just arrived has not passed `lookUp`, and its blocked clients could not pass this batch's lock.
+      if (!areHeld || awaited.some(({ key }) => this.#draft.moving.has(key))) giveUp();
       else if (postponed === undefined) fetchRest(states);
       else {
         lane.node.steps.finish(this.#readPostponed(batch, states, postponed), undefined, (thrown, rest) => {

@@ -13,14 +13,16 @@ import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import type { Ballot } from '../../../log/messages.ts';
 import { readsThroughLog } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import { slotOf } from '../../../ring/slots.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { clockSkewError, observeTime } from '../../cluster/identity/timestamps.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
 import { checkDeadline, type DeadlineOwner } from '../../execution/batches/deadlines.ts';
 import type { RunningBatch } from '../../execution/batches/job.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
-import { RETURN_REASONS, returnedFor } from '../../execution/remote/returned-request.ts';
-import type { Environment } from '../environment.ts';
+import { RETURN_REASONS, type ReturnReason, returnedFor } from '../../execution/remote/returned-request.ts';
+import type { Environment, MovingKey } from '../environment.ts';
+import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { Attempt, RequestMessage, Result, ResultStatus, WaitChanges } from '../messages.ts';
 import { isWriteStatus, valueOfError } from '../messages.ts';
 import { CANNOT_STORE, FITNESS_MASK, type GroupReplica } from '../replica/group-replica.ts';
@@ -292,6 +294,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
       this.refuse(job, undefined);
       return;
     }
+    this.draft.moving.arrive(wait);
     if (!wait.isAnnounced) this.#newlyParked.push(job);
     wait.isAnnounced = true;
     if (wait.isOutdated) this.executor.queue.push(job);
@@ -308,6 +311,25 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     if (job.wait?.isQueued !== true) return;
     parked.remove(job);
     if (job.phase === 'pending' && !isServed) for (const key of job.wait.keys) parked.wakeFirst(key);
+  }
+
+  /**
+   * Returns the blocked clients of the partitions that leave this leader to their origins, and lists them for the next leader. All
+   * go at once: one that stayed could be withdrawn here, and the next leader would wait for it in vain.
+   */
+  passOnWaits(isLeaving: (loanKey: LoanKey) => boolean, reason: ReturnReason): MovingKey[] {
+    for (const job of this.draft.parked.jobsAt(isLeaving)) {
+      const { wait, transaction, operation } = job;
+      job.batch?.withdraw(job);
+      // A batch that has loaded another key of this client would go on without it.
+      for (const batch of this.executor.running)
+        if (wait!.keys.some((key) => batch.holds(key))) batch.invalidate();
+      const isRouted = isLeaving(loanKeyOf(transaction!.lane, slotOf(operation.key)));
+      job.phase = 'pending';
+      job.fail(returnedFor(isRouted ? reason : 'wide'));
+      this.executed(job);
+    }
+    return this.draft.moving.passOn(isLeaving);
   }
 
   /** Refuses the waits of a node that may be gone, so that no element is popped for it. A node that is still there repeats them. */
@@ -398,7 +420,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
   /** Advances a control request as far as it can go. Returns true once it has ended. */
   #runControl(job: Job): boolean {
     if (job.phase !== 'pending') return true;
-    job.steps ??= runControl(this, job.operation.args);
+    job.steps ??= runControl(this, job.operation.args, job.session.node);
     try {
       for (;;) {
         if (job.waitsFor?.() === false) return false;
@@ -433,6 +455,12 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
       job.fail(ERROR_LARGE_ROW);
     if (job.status === 'returned') this.transfers.recallSoon();
     if (job.wait !== undefined) {
+      const { parked, moving } = this.draft;
+      if (job.status !== 'returned') moving.end(job.wait);
+      else if (job.wait.isQueued && parked.isReachable(job)) {
+        moving.depart(job);
+        job.wait.hasDeparted = true;
+      }
       this.#dequeue(job, job.status !== 'failed' && job.status !== 'returned');
       if (attempt.hasReceipt && job.session.waits.has(job.number)) job.session.served.add(job.number);
     }
@@ -449,6 +477,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
   refuse(job: Job, error: CodedError | undefined, status: ResultStatus = 'refused'): void {
     assert(job.phase === 'pending' || job.phase === 'parked', 'only a job that has had no effect is refused');
     this.#dequeue(job, false);
+    if (job.wait?.isWithdrawn === true) this.draft.moving.end(job.wait);
     job.batch?.withdraw(job);
     job.phase = 'answered';
     job.status = 'refused';
@@ -478,6 +507,9 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
         for (const job of jobs) {
           assert(job.phase === 'executed', 'an outstanding job is executed, and is answered once');
           job.phase = 'answered';
+          // The next leader knows the wait by its `since`, which the origin may not have yet.
+          if (job.wait?.hasDeparted === true)
+            this.#send(job.session, { number: job.number, status: 'parked', value: job.wait.since });
           this.#send(job.session, job);
         }
         for (const { session, number, phase, wait } of parked)
@@ -526,6 +558,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     for (const job of [...this.executor.pending, ...this.#controls]) this.#checkDeadline(job, now);
     this.#reportStorageFailure();
     this.draft.parked.tick(now);
+    this.draft.moving.tick(now);
     if (this.draft.parked.woken.length > 0) this.wake();
     const isRenewed = now >= this.#renewAt;
     if (isRenewed) {

@@ -79,6 +79,19 @@ export class ParkedJobs {
     return this.#byKey.has(key);
   }
 
+  isAwaitedAt(loanKey: LoanKey): boolean {
+    return (this.#keysByLoanKey.get(loanKey)?.size ?? 0) > 0;
+  }
+
+  /** Returns the jobs that await a key of some partitions, in the order in which they began to wait. */
+  jobsAt(isIncluded: (loanKey: LoanKey) => boolean): readonly Job[] {
+    const jobs: Set<Job> = new Set();
+    for (const [loanKey, keys] of this.#keysByLoanKey)
+      for (const key of isIncluded(loanKey) ? keys : [])
+        for (const queue of this.#queuesOf(key)) for (const job of queue) jobs.add(job);
+    return [...jobs].sort((a, b) => sinceOf(a) - sinceOf(b));
+  }
+
   /**
    * Returns true if the wide leader must keep the loan of a partition, because a job with keys of several groups awaits one
    * of its keys. Such a job can wait only at the wide leader. If the partition went back to its owner, the clients that wait
@@ -160,7 +173,7 @@ export class ParkedJobs {
   }
 
   /** Returns false if a job's origin is down. Such a job is passed over, because an element popped for it would be lost. */
-  #isReachable({ session: { node } }: Job): boolean {
+  isReachable({ session: { node } }: Job): boolean {
     return node === this.#context.self || (node !== undefined && this.#context.links.isLive(node));
   }
 
@@ -189,7 +202,7 @@ export class ParkedJobs {
       const { job, rest } = cursor;
       const isInBatch = job.phase === 'pending' && job.batch === batch && hasFoundNothing(job);
       if (isInBatch && tried.has(job)) continue;
-      if ((isInBatch || job.phase === 'parked') && this.#isReachable(job)) {
+      if ((isInBatch || job.phase === 'parked') && this.isReachable(job)) {
         if (!isInBatch) {
           this.#unpark(job);
           job.wait!.isPulled = true;
@@ -235,7 +248,7 @@ export class ParkedJobs {
     for (const jobs of this.#queuesOf(key)) {
       for (const job of jobs) {
         const isServed = job.batch !== undefined && !hasFoundNothing(job);
-        if (isServed || !this.#isReachable(job)) continue;
+        if (isServed || !this.isReachable(job)) continue;
         heads.push(job);
         break;
       }

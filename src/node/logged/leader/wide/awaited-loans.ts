@@ -39,18 +39,19 @@ export class AwaitedLoans {
 
   /**
    * Calls `done` once the owners have answered for all keys of a batch, or the batch is stale. `areHeld` says whether it may
-   * go on.
+   * go on, and `awaited` has the keys for which it has waited.
    */
-  wait(batch: LeaderBatch, done: (areHeld: boolean) => void): void {
+  wait(batch: LeaderBatch, done: (areHeld: boolean, awaited: readonly KeyState[]) => void): void {
     const awaited = batch.states.filter((state) => this.#answers.has(state));
     if (awaited.length === 0) {
-      done(true);
+      done(true, awaited);
       return;
     }
     const proceed = (): void => {
       for (const state of awaited) this.#answers.delete(state);
       done(
         !batch.isStale && awaited.every(({ rowKey }) => this.#ownership.borrower?.isHeld(batch.lane, rowKey)),
+        awaited,
       );
     };
     this.#later(batch, proceed, () => batch.isStale || awaited.every((state) => this.#answers.get(state)!()));

@@ -349,6 +349,7 @@ export class Borrower {
    * @param lockedLoanKeys see `Executor.lockedLoanKeys`
    */
   giveUpDispensable(owner: number, upTo: number, lockedLoanKeys: () => ReadonlySet<LoanKey>): ReturnedLoan[] {
+    const { parked, moving } = this.#draft;
     const returned: ReturnedLoan[] = [];
     let locked: ReadonlySet<LoanKey> | undefined;
     for (const loanKey of this.#dispensable) {
@@ -357,7 +358,8 @@ export class Borrower {
       // borrowed again, so the mark belongs to the earlier loan.
       if (loan?.id === undefined || loan.needsRecall || loan.usedIndex === 0)
         this.#dispensable.delete(loanKey);
-      else if (this.#isAwaited(loanKey, loan)) this.#dispensable.delete(loanKey);
+      // Only the reply to a recall names blocked clients to the owner.
+      else if (parked.isAwaitedAt(loanKey) || moving.isAwaitedAt(loanKey)) this.#dispensable.delete(loanKey);
       else if (loan.owner.id === owner && loan.usedIndex <= upTo) {
         locked ??= lockedLoanKeys();
         if (this.#giveUp(loanKey, loan, locked.has(loanKey))) returned.push([loanKey, loan.id]);
@@ -371,12 +373,10 @@ export class Borrower {
     return owner.id !== this.#draft.replica.group.id && this.#draft.parked.needsLoanOf(loanKey);
   }
 
-  /**
-   * Stops using a loan, and wakes its blocked clients so that they move to the owner. Returns false if the loan is still in use.
-   */
+  /** Stops using a loan. Returns false if the loan is still in use, or a blocked client is on its way here. */
   #giveUp(loanKey: LoanKey, loan: Loan, isLocked: boolean): boolean {
     if (isLocked || loan.phase !== 'held' || loan.jobs.some(({ phase }) => phase === 'pending')) return false;
-    this.#draft.parked.wakePartitions([loanKey]);
+    if (this.#draft.moving.isAwaitedAt(loanKey)) return false;
     this.#loans.delete(loanKey);
     this.#dispensable.delete(loanKey);
     return true;

@@ -31,7 +31,7 @@ export interface GrantedLoans {
  * @param done called with undefined if the request has failed
  */
 export function requestLoans(
-  { environment, replica, state, overlay }: Draft,
+  { environment, replica, state, overlay, moving }: Draft,
   owner: Group,
   loanKeys: readonly LoanKey[],
   ahead: number,
@@ -63,10 +63,12 @@ export function requestLoans(
         return;
       }
       // The reply to a request without an id is only the index.
-      const [index, requests, fetched, marks] = Array.isArray(reply)
+      const [index, requests, fetched, marks, [arriving, keys] = [[], []]] = Array.isArray(reply)
         ? (reply as unknown as LendReply)
         : [reply, [], null, null];
       adoptFlushes(context, marks);
+      const arrived: ReadonlySet<LoanKey> = new Set(arriving);
+      moving.takeOver((loanKey) => arrived.has(loanKey), keys);
       const rows: Map<RowKey, Row | undefined> = new Map();
       for (const [at, row] of rowsOfFetch(fetched).slice(0, rowKeys.length).entries()) {
         const rowKey = rowKeys[at]!;

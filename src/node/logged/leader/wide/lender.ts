@@ -57,11 +57,16 @@ export class Lender {
     return requests;
   }
 
+  /** Returns true if the request with this id has taken a partition from this leader, and nobody has asked for it since. */
+  isLentBy(loanKey: LoanKey, id: number | undefined): boolean {
+    return id !== undefined && this.#returnable.get(loanKey)?.id === id;
+  }
+
   /** Returns the partitions whose loans a delivery may end, of those that it offers. The other loans end by a recall. */
   loanKeysReturnedBy(returned: readonly ReturnedLoan[]): LoanKey[] {
     const { loans } = this.#draft.state;
     return returned
-      .filter(([loanKey, id]) => loans.has(loanKey) && this.#returnable.get(loanKey)?.id === id)
+      .filter(([loanKey, id]) => loans.has(loanKey) && this.isLentBy(loanKey, id))
       .map(([loanKey]) => loanKey);
   }
 
@@ -97,7 +102,7 @@ export class Lender {
     return this.#awaited.size > 0;
   }
 
-  /** Call it when the wide leader has answered a recall by keeping the loan. Requests then stop waiting for its end. */
+  /** Call it when a loan will outlast its first delivery, as when the wide leader has answered a recall by keeping it. Requests then stop waiting for its end. */
   kept(loanKey: LoanKey): void {
     const loan = this.#returnable.get(loanKey);
     if (loan !== undefined) loan.briefUntil = 0;

@@ -9,7 +9,13 @@ import { ByteWriter } from '../../../../base/bytes.ts';
 import type { CodedError } from '../../../../base/errors.ts';
 import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { UpdateReply } from '../../../api/api.ts';
-import type { Control, ReturnedLoan } from '../../environment.ts';
+import {
+  type Control,
+  isHandedOver,
+  type MovingKey,
+  type ReleaseReply,
+  type ReturnedLoan,
+} from '../../environment.ts';
 import type { LoanKey } from '../../loan-key.ts';
 import { type Delivery, writeRows } from '../../replica/entry.ts';
 import { flushesBeyond } from '../../replica/group-state.ts';
@@ -71,7 +77,13 @@ export class Transfers {
     if (!state.needsLeader || epoch !== replica.epoch) return;
     for (const from of state.awaited) {
       if (!this.#isDue('release', from)) continue;
-      this.#ask(from, { type: 'release', to: replica.group.id, epoch }, (marks) => {
+      this.#ask(from, { type: 'release', to: replica.group.id, epoch }, (reply) => {
+        const hasWaits = Array.isArray(reply) && reply[0] === null;
+        const [, marks, moving] = hasWaits ? (reply as unknown as ReleaseReply) : [null, reply, []];
+        draft.moving.takeOver(
+          (loanKey) => isHandedOver(draft.environment, loanKey, from, replica.group.id),
+          moving,
+        );
         adoptFlushes(draft.environment.context, marks);
         draft.coverLocalRows();
         if (state.epoch === epoch) draft.change({ type: 'acquire', from });
@@ -169,6 +181,9 @@ export class Transfers {
           else if (answer === 'kept') lender.kept(loanKey);
         }
         if (returned.length === 0) return;
+        const moving = (reply as readonly UpdateReply[] | null)?.[loanKeys.length] as MovingKey[] | undefined;
+        if (to !== draft.replica.group.id)
+          draft.moving.takeOver((loanKey) => returned.includes(loanKey), moving);
         // The reply has raised this node's clock above the borrower's records in the change feed. A later leader must start above them too.
         if (draft.environment.context.policies.feed.isOn) draft.coverLocalRows();
         draft.change({ type: 'reclaim', units: returned });

@@ -1,0 +1,184 @@
+/** A blocked client gets the next element of its key, also if the key has just moved to another leader. */
+
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { Answer } from '../../support/fake-server.ts';
+import { beginLoans, type LoanFixture } from '../../support/loans.ts';
+import { MovingPartitionCluster } from '../../support/moving-partition.ts';
+import type { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { advanceUntil, freeze } from '../../support/pumped-faults.ts';
+import { leaderOf } from '../../support/pumped-logs.ts';
+import { OPERATIONS } from '../../support/scripts.ts';
+
+function sendAll(client: PumpedClient, ...lines: readonly string[]): Answer[] {
+  return lines.map((line) => client.send(line));
+}
+
+function repliesOf(cluster: PumpedCluster, answers: readonly Answer[]): string[] {
+  advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+  return answers.map(shown);
+}
+
+interface Queue extends LoanFixture {
+  /** A node that leads neither the wide group nor the group of `far`. */
+  readonly third: string;
+  block(id: string, line?: string): Answer;
+  /** Pushes to `far` and deletes it, in wide commands. */
+  pushAndDelete(): Answer[];
+}
+
+/** `far` and `beside` change places, so that the partition of `far` has had no requests. Both are absent. */
+function beginQueue(): Queue {
+  const loans = beginLoans();
+  const { cluster, at, wide, owner, beside: far, far: beside, near, local } = loans;
+  at(owner).askAndWait(`DEL ${beside}`);
+  const keys = `${far} ${near} ${local}`;
+  return {
+    ...loans,
+    far,
+    beside,
+    third: cluster.ids.find((id) => id !== wide && id !== owner)!,
+    block(id, line = `BRPOP ${far} 0`) {
+      const answer = at(id).send(line);
+      cluster.advance(100);
+      return answer;
+    },
+    pushAndDelete: () =>
+      sendAll(
+        at(wide),
+        `DEL ${keys}`,
+        `EVAL return(redis.call('LPUSH',KEYS[1],'x')) 3 ${keys}`,
+        `DEL ${keys}`,
+      ),
+  };
+}
+
+describe('a client that is blocked on a key that is lent', () => {
+  for (const id of ['n1', 'n2', 'n3', 'n4', 'n5']) {
+    it(`gets an element between two wide commands, at ${id}, through several loans`, () => {
+      const { cluster, block, pushAndDelete, isLent, at, owner, far } = beginQueue();
+      for (let round = 0; round < 3; round++) {
+        const blocked = block(id);
+        const startedAt = cluster.node(id).monotonic();
+        assert.deepEqual(repliesOf(cluster, pushAndDelete()), [':0|', ':1|', ':0|']);
+        assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+        assert.ok(cluster.node(id).monotonic() - startedAt <= 50, 'no command waits for a timer');
+        for (let count = 0; count < 20; count++) at(owner).askAndWait(`DEL ${far}`);
+        advanceUntil(cluster, () => !isLent());
+      }
+    });
+  }
+
+  for (const isDeclared of [true, false]) {
+    it(`is awaited while a faster client is there already, by scripts that ${isDeclared ? 'declare' : 'find'} the key`, () => {
+      const { cluster, block, at, wide, third, far, near, local } = beginQueue();
+      const blocked = [block(third), block(wide)];
+      cluster.hold(third, wide);
+      const script = (call: string) =>
+        `EVAL return(redis.call(${call})) 2 ${near} ${isDeclared ? far : local}`;
+      const answers = sendAll(at(wide), script(`'RPUSH','${far}','x','y'`), script(`'DEL','${far}'`));
+      cluster.advance(100);
+      cluster.releaseAll();
+      assert.deepEqual(repliesOf(cluster, answers), [':2|', ':0|']);
+      assert.deepEqual(
+        repliesOf(cluster, blocked).map((reply) => reply.at(-2)),
+        ['y', 'x'],
+      );
+    });
+  }
+
+  it('is awaited at the owner for its other key', () => {
+    const { cluster, block, at, wide, owner, third, far, near, beside } = beginQueue();
+    const blocked = block(third, `BRPOP ${beside} ${far} 0`);
+    cluster.hold(third, wide);
+    at(wide).send(`DEL ${far} ${near}`);
+    cluster.advance(20);
+    const answers = sendAll(at(owner), `LPUSH ${beside} x`, `DEL ${beside}`);
+    cluster.advance(100);
+    cluster.releaseAll();
+    assert.deepEqual(repliesOf(cluster, answers), [':1|', ':0|']);
+    assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+  });
+
+  it('is awaited at the owner when the loan ends', () => {
+    const { cluster, block, at, wide, owner, third, far, near, isLent } = beginQueue();
+    for (let count = 0; count < 20; count++) at(wide).askAndWait(`DEL ${far} ${near}`);
+    const blocked = block(third);
+    assert.ok(isLent());
+    for (let count = 0; count < 100 && isLent(); count++) at(wide).askAndWait(`DEL {${far}}other`);
+    cluster.hold(third, owner);
+    advanceUntil(cluster, () => !isLent());
+    const answers = sendAll(at(owner), `LPUSH ${far} x`, `DEL ${far}`);
+    cluster.advance(50);
+    cluster.releaseAll();
+    assert.deepEqual(repliesOf(cluster, answers), [':1|', ':0|']);
+    assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+  });
+
+  it('delays the commands on its key by half a second if its node stalls, and no others', () => {
+    const { cluster, block, pushAndDelete, at, wide, third, far, near } = beginQueue();
+    block(third);
+    const resume = freeze(cluster, third);
+    const answers = pushAndDelete();
+    cluster.advance(100);
+    const other = at(wide).send(`DEL {${far}}other ${near}`);
+    cluster.advance(350);
+    assert.deepEqual([other.pending, answers[0]!.pending], [false, true]);
+    cluster.advance(200);
+    assert.deepEqual(answers.map(shown), [':0|', ':1|', ':1|']);
+    resume();
+  });
+
+  for (const isEarly of [false, true]) {
+    it(`is not awaited once it has left, ${isEarly ? 'before' : 'after'} the loan has arrived`, () => {
+      const { cluster, pushAndDelete, at, wide, owner, third, far } = beginQueue();
+      const worker = at(third);
+      const blocked = worker.send(`BRPOP ${far} 0`);
+      cluster.advance(100);
+      cluster.hold(owner, third);
+      if (isEarly) cluster.hold(owner, wide);
+      const answers = pushAndDelete();
+      cluster.advance(20);
+      worker.client.session.unblock!(false);
+      cluster.release(owner, third);
+      cluster.advance(20);
+      cluster.releaseAll();
+      cluster.advance(20);
+      assert.deepEqual([...answers, blocked].map(shown), [':0|', ':1|', ':1|', '*-1|']);
+    });
+  }
+
+  it('follows its key between leaders of which one has the previous protocol', () => {
+    const { wide, owner } = beginQueue();
+    for (const previous of [wide, owner]) {
+      const { cluster, block, at, third, far, near, isLent } = beginQueue();
+      cluster.previousMembers.add(previous);
+      cluster.isolate(previous);
+      cluster.healAll();
+      cluster.advance(100);
+      const blocked = block(third);
+      at(wide).askAndWait(`DEL ${far} ${near}`);
+      advanceUntil(cluster, () => !isLent());
+      at(owner).askAndWait(`LPUSH ${far} x`);
+      assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+    }
+  });
+});
+
+describe('a client that is blocked on a key that is handed over', () => {
+  it('is awaited by the new owner', () => {
+    const cluster = new MovingPartitionCluster(2, { updates: OPERATIONS });
+    cluster.pump();
+    const blocked = new PumpedClient(cluster, 'n4').send('BRPOP q 0');
+    cluster.pump();
+    const former = leaderOf(cluster, 'q')!;
+    cluster.hold(former, 'n4');
+    cluster.learn(3);
+    const answers = sendAll(new PumpedClient(cluster, 'n3'), 'LPUSH q x', 'DEL q');
+    cluster.advance(100);
+    cluster.releaseAll();
+    assert.deepEqual(repliesOf(cluster, answers), [':1|', ':0|']);
+    assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+  });
+});
