@@ -17,7 +17,6 @@ import { decoded, inProtocol } from '../../resp/long-reply.ts';
 import { EncodedReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import type { UserRegistry } from '../acl/user-registry.ts';
-import { isAwaited } from '../blocking/awaited-keys.ts';
 import type { BlockedClients } from '../blocking/blocked-clients.ts';
 import { runsInOwnSite } from '../cluster/own-site.ts';
 import type { SentinelMasters } from '../cluster/sentinel-masters.ts';
@@ -29,7 +28,6 @@ import type { ServerContext } from '../server/server-context.ts';
 import {
   type Footprint,
   GROUP_NONE,
-  GROUP_WIDE,
   type KeyMode,
   type SentStage,
   type Stage,
@@ -375,8 +373,6 @@ export class Call implements Footprint {
 
   /** Reports that the call has made its last request of the node. Until then, or its reply, later writes of its group wait. */
   sent(stage: SentStage = 'sent'): void {
-    // The blocked clients of a borrowed key reach the wide leader after the loan. A later command that already waits there would pass them.
-    if (this.group === GROUP_WIDE && this.keys.some((key) => isAwaited(this.node, key))) return;
     this.session.pipeline.sent(this, stage);
   }
 

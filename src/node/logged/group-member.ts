@@ -206,6 +206,7 @@ export class GroupMember implements ReplicaListener, Scheduled {
       if (to === undefined) return;
       const until = now + transferRetries * replica.retryMs;
       this.#transfer = { to, reason: this.#transferReason, phase: 'catching-up', until };
+      this.leader?.logWaits();
     }
     const transfer = this.#transfer;
     if (transfer.phase === 'electing') {

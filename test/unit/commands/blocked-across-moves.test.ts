@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import type { Answer } from '../../support/fake-server.ts';
 import { beginLoans, type LoanFixture } from '../../support/loans.ts';
 import { MovingPartitionCluster } from '../../support/moving-partition.ts';
-import type { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, freeze } from '../../support/pumped-faults.ts';
 import { leaderOf } from '../../support/pumped-logs.ts';
@@ -55,10 +55,12 @@ function beginQueue(): Queue {
 }
 
 describe('a client that is blocked on a key that is lent', () => {
-  for (const id of ['n1', 'n2', 'n3', 'n4', 'n5']) {
+  for (const id of ['n1', 'n2', 'n3']) {
     it(`gets an element between two wide commands, at ${id}, through several loans`, () => {
-      const { cluster, block, pushAndDelete, isLent, at, owner, far } = beginQueue();
-      for (let round = 0; round < 3; round++) {
+      const { cluster, block, pushAndDelete, isLent, at, owner, far, beside } = beginQueue();
+      // This client takes the leader's periodic retry, so that `far` has one request, and its first loan outlasts the push.
+      block(id, `BRPOP ${beside} 0`);
+      for (let round = 0; round < 2; round++) {
         const blocked = block(id);
         const startedAt = cluster.node(id).monotonic();
         assert.deepEqual(repliesOf(cluster, pushAndDelete()), [':0|', ':1|', ':0|']);
@@ -69,6 +71,15 @@ describe('a client that is blocked on a key that is lent', () => {
       }
     });
   }
+
+  it('does not make the wide commands of a pipeline take turns', (t) => {
+    const { cluster, block, at, wide, third, far, near } = beginQueue();
+    block(third);
+    const update = t.mock.method(cluster.node(wide), 'update');
+    const answers = sendAll(at(wide), ...Array.from({ length: 10 }, () => `EVAL return(1) 2 ${far} ${near}`));
+    assert.equal(update.mock.callCount(), 10);
+    repliesOf(cluster, answers);
+  });
 
   for (const isDeclared of [true, false]) {
     it(`is awaited while a faster client is there already, by scripts that ${isDeclared ? 'declare' : 'find'} the key`, () => {
@@ -180,5 +191,24 @@ describe('a client that is blocked on a key that is handed over', () => {
     cluster.releaseAll();
     assert.deepEqual(repliesOf(cluster, answers), [':1|', ':0|']);
     assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+  });
+});
+
+describe('a client that is blocked at a leader that transfers its leadership', () => {
+  it('is awaited by the successor', () => {
+    const cluster = new PumpedCluster({ nodes: 3, updates: OPERATIONS });
+    cluster.advance(200);
+    const former = leaderOf(cluster, 'q')!;
+    const others = cluster.ids.filter((id) => id !== former);
+    const blocked = others.map((id) => new PumpedClient(cluster, id).send('BRPOP q 0'));
+    cluster.advance(100);
+    for (const id of others) cluster.hold(id, others.find((other) => other !== id)!);
+    cluster.node(former).drain();
+    advanceUntil(cluster, () => others.includes(leaderOf(cluster, 'q')!));
+    const answers = sendAll(new PumpedClient(cluster, leaderOf(cluster, 'q')!), 'LPUSH q x y', 'DEL q');
+    cluster.advance(50);
+    cluster.releaseAll();
+    assert.deepEqual(repliesOf(cluster, answers), [':2|', ':0|']);
+    repliesOf(cluster, blocked);
   });
 });

@@ -8,6 +8,7 @@
  */
 
 import { assert } from '../../../base/assert.ts';
+import { bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
 import type { Ballot } from '../../../log/messages.ts';
@@ -26,7 +27,7 @@ import { type LoanKey, loanKeyOf } from '../loan-key.ts';
 import type { Attempt, RequestMessage, Result, ResultStatus, WaitChanges } from '../messages.ts';
 import { isWriteStatus, valueOfError } from '../messages.ts';
 import { CANNOT_STORE, FITNESS_MASK, type GroupReplica } from '../replica/group-replica.ts';
-import { type ControlledLeader, runControl } from './control.ts';
+import { type ControlledLeader, knowsMovingWaits, runControl } from './control.ts';
 import { Draft } from './draft.ts';
 import { Executor, type ExecutorListener } from './executor.ts';
 import { Job, OriginSession } from './job.ts';
@@ -119,6 +120,10 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     this.transfers = new Transfers(this.draft, this.executor, wake);
     this.#stateUpdater = new StateUpdater(this.draft, this.executor, this.transfers);
     this.#tickedAt = environment.context.now();
+    this.draft.moving.takeOver(
+      () => true,
+      replica.state.waits.map(([loanKey, key, waits]) => [loanKey, bytesOf(key), waits]),
+    );
     // The receipts of earlier leaders answer the retries of requests that those have executed.
     for (const [origin, receipts] of replica.state.receipts) {
       const session = this.#sessionOf(origin);
@@ -330,6 +335,23 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
       this.executed(job);
     }
     return this.draft.moving.passOn(isLeaving);
+  }
+
+  /**
+   * Logs the blocked clients for the successor. Call it when a transfer of leadership begins, after which this leader parks and serves
+   * none. They stay in their queues, because the transfer may be abandoned, and their origins repeat them at a new leader anyway.
+   */
+  logWaits(): void {
+    this.#assertLeading();
+    const { context } = this.#environment;
+    const { parked, moving } = this.draft;
+    const { group, state } = this.#replica;
+    const keys = moving.listWith(parked.jobsAt(() => true).filter((job) => parked.isReachable(job)));
+    if (keys.length + state.waits.length === 0 || this.#writeRefusal() !== undefined) return;
+    if (!group.candidates.every((id) => knowsMovingWaits(context, id) || !context.links.isLive(id))) return;
+    this.draft.change({ type: 'waits', keys });
+    this.draft.seal();
+    this.wake();
   }
 
   /** Refuses the waits of a node that may be gone, so that no element is popped for it. A node that is still there repeats them. */

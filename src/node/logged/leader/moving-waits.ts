@@ -1,8 +1,8 @@
 /**
  * The blocked clients that are on their way from one leader to another. Only its origin routes a request, so a leader that gives up a
  * partition returns the parked jobs, and names them in the message that passes the partition on. The next leader runs no other job on
- * their keys until they have arrived. A push and a deletion could otherwise both run first, and the client would miss the element. See
- * "Blocked clients" in docs/internals/consensus.md.
+ * their keys until they have arrived. A push and a deletion could otherwise both run first, and the client would miss the element. A
+ * leader that transfers its leadership names them in the log. See "Blocked clients" in docs/internals/consensus.md.
  *
  * A wait is known by its key and its `since`. The former leader keeps its records, so that it can repeat a lost reply, and because a
  * client may also await keys that have stayed there.
@@ -14,6 +14,7 @@ import type { Condition, RunningBatch } from '../../execution/batches/job.ts';
 import type { GroupsContext } from '../context.ts';
 import type { MovingKey } from '../environment.ts';
 import { type LoanKey, loanKeyOf } from '../loan-key.ts';
+import type { LoggedWaits } from '../replica/entry.ts';
 import type { Job, JobWait } from './job.ts';
 
 /** How long a key waits for its clients, in milliseconds. Their node may have failed or stalled, and they then count as gone. */
@@ -99,6 +100,13 @@ export class MovingWaits {
     const leaving = [...this.#byKey].filter(([, { loanKey }]) => isLeaving(loanKey));
     for (const [key, clients] of leaving) this.#byKey.set(key, { ...clients, until: this.#requestsEndAt });
     return leaving.map(([key, { loanKey, waits }]) => [loanKey, bytesOf(key), [...waits]]);
+  }
+
+  /** Returns these queued jobs and the clients that are on their way, for a successor in this group. */
+  listWith(jobs: readonly Job[]): LoggedWaits[] {
+    const all = new MovingWaits(this.#context);
+    for (const job of jobs) if (!job.wait!.isWithdrawn) all.depart(job);
+    return [...this.#byKey, ...all.#byKey].map(([key, { loanKey, waits }]) => [loanKey, key, [...waits]]);
   }
 
   /**

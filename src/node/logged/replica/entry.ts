@@ -68,7 +68,12 @@ export type Change =
   | { readonly type: 'resume'; readonly id: number }
   | { readonly type: 'flush'; readonly database?: number | undefined; readonly mark: ByteString }
   | { readonly type: 'feed'; readonly generation: number }
+  /** The blocked clients of a leader that begins to transfer its leadership, for its successor (`leader/moving-waits.ts`). */
+  | { readonly type: 'waits'; readonly keys: readonly LoggedWaits[] }
   | { readonly type: 'forget'; readonly origin: number };
+
+/** A `MovingKey` in JSON. */
+export type LoggedWaits = readonly [loanKey: LoanKey, key: ByteString, waits: readonly number[]];
 
 /**
  * The results of one origin's requests in one entry, with the range of their request numbers. Only a new leader decodes them.

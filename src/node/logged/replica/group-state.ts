@@ -13,7 +13,16 @@ import type { GroupsContext } from '../context.ts';
 import type { Group, GroupLayout } from '../layout.ts';
 import { inOtherLane, type LoanKey, loanKeyOf } from '../loan-key.ts';
 import { type Answered, TIME_NONE } from '../messages.ts';
-import { type Change, CONTENT_NONE, type Delivery, type EntryContent, type Receipts } from './entry.ts';
+import {
+  type Change,
+  CONTENT_NONE,
+  type Delivery,
+  type EntryContent,
+  type LoggedWaits,
+  type Receipts,
+} from './entry.ts';
+
+const noWaits: readonly LoggedWaits[] = [];
 
 type ChangeOf<Type> = Extract<Change, { type: Type }>;
 
@@ -38,6 +47,8 @@ export class GroupState {
   readonly flushes: FlushMarks = new FlushMarks();
   /** The last generation of the change feed in the log. The group executes requests only at nodes that know the same one. */
   feedGeneration = 0;
+  /** The blocked clients that the next leader awaits. The list ends when a leader executes requests again, and no checkpoint has it. */
+  waits: readonly LoggedWaits[] = noWaits;
   /** For each origin, the receipts of the requests that it may still repeat. */
   readonly receipts: Map<number, Receipts[]> = new Map();
   /** The sum of the node's and the log's `FlushMarks.changes` when their marks were last equal. It saves comparing them again. */
@@ -49,6 +60,7 @@ export class GroupState {
 
   apply({ time, changes, receipts }: EntryContent): void {
     this.advanceTo(time);
+    if (receipts.length > 0) this.waits = noWaits;
     for (const change of changes) this.change(change);
     for (const latest of receipts) {
       const kept = this.receipts.getOrInsertComputed(latest.origin, () => []);
@@ -103,6 +115,9 @@ export class GroupState {
       case 'feed':
         assert(change.generation >= this.feedGeneration, 'the generation of the feed does not go back');
         this.feedGeneration = change.generation;
+        return;
+      case 'waits':
+        this.waits = change.keys;
         return;
       case 'forget':
         this.receipts.delete(change.origin);
