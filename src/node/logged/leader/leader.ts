@@ -82,6 +82,12 @@ interface ReadPosition {
   readonly result: Result;
 }
 
+/** Returns true if a job was returned so that its origin sends it to another leader. After other returns, a wait may stay at its origin. */
+function isRerouted({ status, value }: Job): boolean {
+  const reason = status === 'returned' ? RETURN_REASONS[value as number] : undefined;
+  return reason === 'moved' || reason === 'lent' || reason === 'wide';
+}
+
 export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner<Job> {
   readonly draft: Draft;
   readonly overlay: Overlay;
@@ -478,7 +484,7 @@ export class Leader implements ExecutorListener, ControlledLeader, DeadlineOwner
     if (job.status === 'returned') this.transfers.recallSoon();
     if (job.wait !== undefined) {
       const { parked, moving } = this.draft;
-      if (job.status !== 'returned') moving.end(job.wait);
+      if (!isRerouted(job)) moving.end(job.wait);
       else if (job.wait.isQueued && parked.isReachable(job)) {
         moving.depart(job);
         job.wait.hasDeparted = true;
