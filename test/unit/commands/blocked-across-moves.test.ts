@@ -7,7 +7,7 @@ import { beginLoans, type LoanFixture } from '../../support/loans.ts';
 import { MovingPartitionCluster } from '../../support/moving-partition.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
-import { advanceUntil, freeze } from '../../support/pumped-faults.ts';
+import { advanceUntil, deliverAll, freeze } from '../../support/pumped-faults.ts';
 import { leaderOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
@@ -99,6 +99,23 @@ describe('a client that is blocked on a key that is lent', () => {
     });
   }
 
+  it('is awaited by commands that arrive together with another client', () => {
+    const { cluster, block, at, wide, owner, third, far, near } = beginQueue();
+    const fourth = cluster.ids.find((id) => ![wide, owner, third].includes(id))!;
+    at(fourth).askAndWait(`DEL ${near}`);
+    const blocked = [block(third), block(fourth)];
+    for (const id of [third, fourth]) cluster.hold(id, wide);
+    at(wide).send(`DEL ${far} ${near}`);
+    cluster.advance(20);
+    const answers = sendAll(at(fourth), `RPUSH ${far} x y`, `DEL ${far}`);
+    cluster.pump();
+    deliverAll(cluster, fourth, wide);
+    cluster.advance(20);
+    cluster.releaseAll();
+    assert.deepEqual(repliesOf(cluster, answers), [':2|', ':0|']);
+    repliesOf(cluster, blocked);
+  });
+
   it('is awaited at the owner for its other key', () => {
     const { cluster, block, at, wide, owner, third, far, near, beside } = beginQueue();
     const blocked = block(third, `BRPOP ${beside} ${far} 0`);
@@ -144,6 +161,8 @@ describe('a client that is blocked on a key that is lent', () => {
   for (const isEarly of [false, true]) {
     it(`is not awaited once it has left, ${isEarly ? 'before' : 'after'} the loan has arrived`, () => {
       const { cluster, pushAndDelete, at, wide, owner, third, far } = beginQueue();
+      // The wide leader must know the owner's leader, whose frames are held below.
+      at(wide).askAndWait(`DEL ${far}`);
       const worker = at(third);
       const blocked = worker.send(`BRPOP ${far} 0`);
       cluster.advance(100);
