@@ -2,8 +2,7 @@
  * Tells every node which keys have a client that is parked at a leader.
  *
  * Redis serves a blocked client between two commands of a pipeline, and a leader serves it between two requests. A node may
- * therefore combine pipelined commands into one request only if no client awaits their keys (`pipeline-transactions.ts`). The
- * leader cannot decide that: it may have just borrowed the key, whose blocked clients are still on their way from its owner.
+ * therefore combine pipelined commands into one request only if no client awaits their keys (`pipeline-transactions.ts`).
  *
  * A key becomes known one network delay after its client is parked. Until then the client is treated as if its command were
  * still in transit.
