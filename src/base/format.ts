@@ -2,13 +2,7 @@
 
 /** Formats a count with thousands separators: `12,345`. */
 export function formatCount(count: number): string {
-  const digits = String(Math.round(Math.abs(count)));
-  let text = '';
-  for (let i = 0; i < digits.length; i++) {
-    if (i > 0 && (digits.length - i) % 3 === 0) text += ',';
-    text += digits[i]!;
-  }
-  return count < 0 ? `-${text}` : text;
+  return count.toLocaleString('en-US', { maximumFractionDigits: 0, signDisplay: 'negative' });
 }
 
 /** Formats a count with its noun: `1 row`, `3 rows`, `no rows`. */
