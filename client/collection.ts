@@ -4,7 +4,7 @@
  */
 
 import { byteString, utf8Text } from '../src/base/bytes.ts';
-import { strictUtf8Text } from '../src/base/json.ts';
+import { strictUtf8Text } from '../src/base/utf8.ts';
 import { DoubleReply, MapReply, NULL_ARRAY, type RespValue, SetReply } from '../src/resp/value.ts';
 import type { CallOptions } from './call.ts';
 import { type Codec, encodeWith } from './codec.ts';

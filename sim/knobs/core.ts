@@ -6,7 +6,7 @@ export const CORE_THRESHOLDS: Thresholds = {
   'base/bytes.ts': { chunkLength: 'unit/base/bytes', codecBytesMin: [65] },
   'base/crc32.ts': { portableBytesMax: [0, 20] },
   'base/decimal.ts': { shortTermsMax: [0, 2] },
-  'base/json.ts': { copiedBytesMax: [0, 4], decodedLenientlyBytesMax: [0, 8] },
+  'base/utf8.ts': { copiedBytesMax: [0, 4], decodedLenientlyBytesMax: [0, 8] },
   'base/merge-sort.ts': { RUN_ITEMS: [1, 3] },
   'base/row-index.ts': { bucketsInitial: [2, 4] },
   'base/sharded-map.ts': { unshardedKeysMax: [0, 4] },

@@ -1,7 +1,7 @@
 /** Shows a user's key in a message. */
 
 import { type ByteString, bytesOf } from './bytes.ts';
-import { strictUtf8Text } from './json.ts';
+import { strictUtf8Text } from './utf8.ts';
 
 const bytesMax = 100;
 /** What may be a character of several bytes in UTF-8, or else one byte that is not printable ASCII. */

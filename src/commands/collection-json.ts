@@ -8,8 +8,9 @@
 
 import { type ByteString, byteString, bytesOf, utf8Bytes } from '../base/bytes.ts';
 import type { CodedError } from '../base/errors.ts';
-import { jsonTextOf, strictUtf8Text } from '../base/json.ts';
 import { runToEnd } from '../base/steps.ts';
+import { strictUtf8Text } from '../base/utf8.ts';
+import { jsonTextOf } from '../json/verbatim.ts';
 import type { KeysApi, RequestOptions, Versions } from '../node/api/api.ts';
 import type { Collection } from '../rows/collection.ts';
 import { documentOf } from '../rows/document.ts';

@@ -4,25 +4,9 @@
  */
 
 import { ByteWriter, equalBytes } from '../base/bytes.ts';
-import { canonicalJson, isDigit, JsonError } from './canonical.ts';
-import { endOfString, type JsonText, QUOTE, type Span } from './spans.ts';
-
-const numberBytes: ReadonlySet<number | undefined> = new Set(
-  [...'0123456789+-.eE'].map((each) => each.charCodeAt(0)),
-);
-
-/** Returns the first string or number from `at` on. The text must be valid JSON. */
-function nextToken(text: Uint8Array, at: number): Span | undefined {
-  for (let start = at; start < text.length; start++) {
-    const byte = text[start]!;
-    if (byte === QUOTE) return { start, end: endOfString(text, start) };
-    if (byte !== 0x2d && !isDigit(byte)) continue;
-    let end = start + 1;
-    while (numberBytes.has(text[end])) end++;
-    return { start, end };
-  }
-  return undefined;
-}
+import { canonicalJson, JsonError } from './canonical.ts';
+import { isDigit, JsonScanner, MINUS } from './scanner.ts';
+import type { JsonText } from './spans.ts';
 
 /**
  * Returns the canonical text with the numbers of the input. `typeAt` and `numberAt` do not apply to those.
@@ -32,13 +16,12 @@ export function exactJson(input: Uint8Array): JsonText {
   const canonical = canonicalJson(input);
   if (equalBytes(canonical, input)) return input;
   const out = new ByteWriter(input.length);
-  let [read, copied] = [0, 0];
-  for (let own = nextToken(input, 0); own !== undefined; own = nextToken(input, own.end)) {
-    const token = nextToken(canonical, read);
+  const [own, token] = [new JsonScanner(input), new JsonScanner(canonical)];
+  let copied = 0;
+  while (own.next()) {
     // The canonical text has the same tokens, unless it has dropped a member.
-    if (token === undefined) throw new JsonError('an object has two members with the same name');
-    read = token.end;
-    if (input[own.start] === QUOTE) continue;
+    if (!token.next()) throw new JsonError('an object has two members with the same name');
+    if (input[own.start] !== MINUS && !isDigit(input[own.start])) continue;
     out.raw(canonical.subarray(copied, token.start));
     out.raw(input.subarray(own.start, own.end));
     copied = token.end;

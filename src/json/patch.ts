@@ -13,7 +13,8 @@
  */
 
 import { type ByteString, byteString, bytesOf, equalBytes } from '../base/bytes.ts';
-import { isDigit, JsonError, numberText, stringText } from './canonical.ts';
+import { JsonError, numberText, stringText } from './canonical.ts';
+import { isDigit } from './scanner.ts';
 import { exactJson } from './exact.ts';
 import { mergePatched } from './merge-patch.ts';
 import {

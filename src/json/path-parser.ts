@@ -12,11 +12,13 @@
  */
 
 import { byteString, bytesOf, isTextAt, utf8Text } from '../base/bytes.ts';
-import { canonicalJson, isDigit, isUtf8, JsonError, stringText } from './canonical.ts';
+import { isUtf8 } from '../base/utf8.ts';
+import { canonicalJson, JsonError, stringText } from './canonical.ts';
 import type { JsonPath, Match, PathBudget } from './path.ts';
 import { PatternMatcher } from './path-pattern.ts';
 import { selected } from './path-selection.ts';
 import type { Comparator, Condition, Step, Term } from './path-syntax.ts';
+import { isDigit } from './scanner.ts';
 import { BACKSLASH, type JsonText, QUOTE } from './spans.ts';
 
 export const PATH_BYTES_MAX: number = 16 * 1024;

@@ -2,7 +2,7 @@
 
 import { bytesOf } from '../../base/bytes.ts';
 import { escapeControls } from '../../base/control-characters.ts';
-import { strictUtf8Text } from '../../base/json.ts';
+import { strictUtf8Text } from '../../base/utf8.ts';
 import { type FeedCommand, keyOfCommand } from '../../node/api/changes.ts';
 
 /** An ASCII control character other than a tab or a line end. Its escape would take six times its size. */

@@ -7,7 +7,7 @@ import { assertInCommand } from '../../base/assert.ts';
 import { decodeBase64Url, encodeBase64Url } from '../../base/base64.ts';
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import { strictUtf8Text } from '../../base/json.ts';
+import { strictUtf8Text } from '../../base/utf8.ts';
 import { JsonError } from '../../json/canonical.ts';
 import { type Pointer, parsePointer, ScanBudget } from '../../json/pointer.ts';
 import { policyText, requestPolicyFromText } from '../../policy/policy-text.ts';

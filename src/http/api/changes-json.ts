@@ -1,7 +1,7 @@
 /** The change feed and its records as JSON, for the HTTP API and `dure changes`. */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
-import { strictUtf8Text } from '../../base/json.ts';
+import { strictUtf8Text } from '../../base/utf8.ts';
 import { commandsJson } from '../../commands/changes/record-json.ts';
 import type { FeedRecord, FeedStatus } from '../../node/api/changes.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';

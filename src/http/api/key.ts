@@ -8,7 +8,7 @@
  */
 
 import { type ByteString, byteString, bytesOf, utf8Bytes } from '../../base/bytes.ts';
-import { strictUtf8Text } from '../../base/json.ts';
+import { strictUtf8Text } from '../../base/utf8.ts';
 import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
 import { isInternalKey } from '../../ring/internal-keys.ts';
 import { Problem } from './problem.ts';

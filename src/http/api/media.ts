@@ -6,7 +6,8 @@
  */
 
 import { isUtf8 } from 'node:buffer';
-import { scanJson } from '../../base/json.ts';
+import { isTextAt } from '../../base/bytes.ts';
+import { hasJsonSyntax, withoutWhitespace } from '../../json/verbatim.ts';
 import { notWritten, Problem } from './problem.ts';
 
 export type Representation = 'json' | 'text' | 'bytes';
@@ -51,17 +52,20 @@ const decoder = new TextDecoder();
 
 /** Decodes a JSON request body. @throws Problem `invalid` if it is not UTF-8 */
 export function decodeJsonBody(bytes: Uint8Array): string {
-  checkEncoding(bytes);
-  return decoder.decode(bytes);
+  return decoder.decode(utf8BodyOf(bytes));
 }
 
-function checkEncoding(bytes: Uint8Array): void {
+const byteOrderMark = '\xef\xbb\xbf';
+
+/** Returns a JSON body without its byte-order mark. @throws Problem `invalid` if it is not UTF-8 */
+export function utf8BodyOf(bytes: Uint8Array): Uint8Array {
   const first = bytes[0];
   const second = bytes[1];
   // JSON contains no zero bytes, so they identify UTF-16 that has no byte-order mark.
   const isUtf16 =
     first === 0 || second === 0 || (first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff);
-  if (!isUtf16 && isUtf8(bytes)) return;
+  if (!isUtf16 && isUtf8(bytes))
+    return isTextAt(bytes, 0, byteOrderMark) ? bytes.subarray(byteOrderMark.length) : bytes;
   const description = isUtf16 ? 'the body is UTF-16, and JSON is sent as UTF-8' : 'the body is not UTF-8';
   throw new Problem('invalid', `${description}; nothing was done`, 'fail');
 }
@@ -75,7 +79,7 @@ export function parseJsonBody(text: string): unknown {
   }
 }
 
-function notJson(reason: string): Problem {
+export function notJson(reason: string): Problem {
   return new Problem('invalid', `the body is not JSON: ${reason}; nothing was done`, 'fail');
 }
 
@@ -85,35 +89,9 @@ function notJson(reason: string): Problem {
  * @throws Problem `invalid` if the bytes are not JSON in UTF-8
  */
 export function compactJson(bytes: Uint8Array): Uint8Array {
-  checkEncoding(bytes);
-  const json = byteOrderMark.every((byte, at) => bytes[at] === byte)
-    ? bytes.subarray(byteOrderMark.length)
-    : bytes;
-  const { error, hasWhitespace } = scanJson(json);
-  if (error !== undefined) throw notJson(error);
-  return hasWhitespace ? withoutWhitespace(json) : json;
-}
-
-const byteOrderMark: readonly number[] = [0xef, 0xbb, 0xbf];
-const quote = 0x22;
-const backslash = 0x5c;
-const space = 0x20;
-
-/**
- * Removes whitespace outside strings. In valid JSON, every byte up to 0x20 outside a string is whitespace.
- */
-function withoutWhitespace(json: Uint8Array): Uint8Array {
-  const compact = new Uint8Array(json.length);
-  let length = 0;
-  let inString = false;
-  for (let i = 0; i < json.length; i++) {
-    const byte = json[i]!;
-    if (!inString && byte <= space) continue;
-    compact[length++] = byte;
-    if (byte === quote) inString = !inString;
-    else if (byte === backslash && inString) compact[length++] = json[++i]!;
-  }
-  return compact.subarray(0, length);
+  const json = withoutWhitespace(utf8BodyOf(bytes));
+  if (typeof json === 'string') throw notJson(json);
+  return json;
 }
 
 interface MediaRange {
@@ -147,7 +125,7 @@ const kinds: readonly Representation[] = ['json', 'bytes', 'text'];
 
 function fitsRepresentation(value: Uint8Array, kind: Representation, isJson: boolean): boolean {
   if (kind === 'bytes' || isJson) return true;
-  return (kind === 'text' || scanJson(value).error === undefined) && isUtf8(value);
+  return (kind === 'text' || hasJsonSyntax(value)) && isUtf8(value);
 }
 
 /**

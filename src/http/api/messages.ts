@@ -20,7 +20,8 @@ import { BYTES_EMPTY, type ByteString, bytesOf, utf8ByteString } from '../../bas
 import { escapeControls } from '../../base/control-characters.ts';
 import type { CodedError } from '../../base/errors.ts';
 import { PATTERN_CHARS_MAX } from '../../base/glob.ts';
-import { jsonTextOf, strictUtf8Text } from '../../base/json.ts';
+import { strictUtf8Text } from '../../base/utf8.ts';
+import { jsonTextOf } from '../../json/verbatim.ts';
 import {
   MESSAGE_BYTES_MAX,
   type Message,

@@ -5,10 +5,10 @@
 
 import type { FastifyRequest } from 'fastify';
 import type { z } from 'zod';
-import { BYTES_EMPTY, utf8Bytes } from '../../base/bytes.ts';
+import { BYTES_EMPTY } from '../../base/bytes.ts';
 import { splitBatch } from './batch-parser.ts';
 import { bytesOfBase64, bytesOfText } from './key.ts';
-import { compactJson, decodeJsonBody, isJson, WHITESPACE_BYTES_MAX } from './media.ts';
+import { compactJson, isJson, utf8BodyOf, WHITESPACE_BYTES_MAX } from './media.ts';
 import { notWritten, Problem } from './problem.ts';
 import { BATCH_OPERATIONS_MAX, type OperationValue, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
@@ -41,15 +41,15 @@ export function parseOperations<T>(
     const detail = `a ${noun} needs Content-Type: application/json; nothing was done`;
     throw new Problem('unsupported-media-type', detail, 'fail');
   }
-  const text = decodeJsonBody((body as Uint8Array | undefined) ?? BYTES_EMPTY);
-  const { envelope, values } = splitBatch(text, BATCH_OPERATIONS_MAX);
+  const bytes = utf8BodyOf((body as Uint8Array | undefined) ?? BYTES_EMPTY);
+  const { envelope, values } = splitBatch(bytes, BATCH_OPERATIONS_MAX);
   const { operations } = validate(schema, envelope, 'body');
-  const valueCharsMax = node.pairBytesMax + WHITESPACE_BYTES_MAX;
+  const valueBytesMax = node.pairBytesMax + WHITESPACE_BYTES_MAX;
+  // A copy does not keep the whole body in memory.
+  const storedForm = (value: Uint8Array): Uint8Array => new Uint8Array(compactJson(value));
   return {
     operations,
-    values: values.map((value) => {
-      return value.length > valueCharsMax ? undefined : compactJson(utf8Bytes(value));
-    }),
+    values: values.map((value) => (value.length > valueBytesMax ? undefined : storedForm(value))),
   };
 }
 

@@ -9,7 +9,7 @@
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { BYTES_EMPTY, type ByteString, bytesOf } from '../../base/bytes.ts';
-import { strictUtf8Text } from '../../base/json.ts';
+import { strictUtf8Text } from '../../base/utf8.ts';
 import type { PolicyChange, PolicyDone, PolicyEntry } from '../../node/api/api.ts';
 import type { PoliciesStatus } from '../../node/api/status.ts';
 import type { Policy } from '../../policy/policy.ts';

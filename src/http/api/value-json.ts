@@ -4,7 +4,8 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { jsonTextOf, strictUtf8Text } from '../../base/json.ts';
+import { strictUtf8Text } from '../../base/utf8.ts';
+import { jsonTextOf } from '../../json/verbatim.ts';
 import type { Version, Versions } from '../../node/api/api.ts';
 import { contextText } from './etag.ts';
 import { keyJson } from './key.ts';

@@ -2,8 +2,8 @@
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { formatBytes, formatDuration, plural } from '../../base/format.ts';
-import { strictUtf8Text } from '../../base/json.ts';
 import { prefixLabel } from '../../base/key-label.ts';
+import { strictUtf8Text } from '../../base/utf8.ts';
 import type { FeedDescription } from '../../http/api/changes-json.ts';
 import type { ChangesStatus } from '../../node/api/status.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';

@@ -2,8 +2,8 @@
 
 import { bytesOf, displayText, utf8ByteString } from '../../base/bytes.ts';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
-import { strictUtf8Text } from '../../base/json.ts';
 import { quotedKey } from '../../base/quoted-key.ts';
+import { strictUtf8Text } from '../../base/utf8.ts';
 import type { Backup } from '../../transfer/backup/repository.ts';
 import { EVICTION_ADVICE } from '../../transfer/capacity.ts';
 import type { Cluster } from '../../transfer/cluster.ts';

@@ -280,8 +280,9 @@ test('2 MiB of pathological JSON are refused within 300 ms of CPU time', () => {
     `{"operations":[{"value":${fill('[')}`,
   ];
   for (const body of bodies) {
+    const bytes = Buffer.from(body);
     const begin = process.cpuUsage();
-    assert.throws(() => splitBatch(body, 128), Problem, body.slice(0, 20));
+    assert.throws(() => splitBatch(bytes, 128), Problem, body.slice(0, 20));
     const ms = process.cpuUsage(begin).user / 1000;
     assert.ok(ms < 300, `${body.slice(0, 20)}: ${ms} ms`);
   }
@@ -290,12 +291,12 @@ test('2 MiB of pathological JSON are refused within 300 ms of CPU time', () => {
 test('splitBatch separates the envelope from the verbatim text of the values', () => {
   const text =
     '{"value":{"a":1},"operations":[{"value": [1, {"x":"}"}] ,"key":"value"},{"a":"value","value":2}]}';
-  const { envelope, values } = splitBatch(text.replace('"value":{"a":1},', ''), 128);
+  const { envelope, values } = splitBatch(Buffer.from(text.replace('"value":{"a":1},', '')), 128);
   assert.deepEqual(envelope, {
     operations: [
       { value: 0, key: 'value' },
       { a: 'value', value: 1 },
     ],
   });
-  assert.deepEqual(values, [' [1, {"x":"}"}] ', '2']);
+  assert.deepEqual(values.map(String), ['[1, {"x":"}"}]', '2']);
 });

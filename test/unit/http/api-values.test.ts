@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
-import { jsonTextOf } from '../../../src/base/json.ts';
 import { formatTime } from '../../../src/http/api/value-json.ts';
+import { jsonTextOf } from '../../../src/json/verbatim.ts';
 import { pairError } from '../../../src/node/execution/admission/size-limit.ts';
 import { KIND_STRING, rowValue } from '../../../src/rows/row.ts';
 import { FakeNode } from '../../support/fake-node.ts';
