@@ -34,7 +34,8 @@ function wouldRepeatKeys({ session, context }: Call, command: Counting): boolean
 
 /** Calls `run`, or replies with an error. */
 export function countAtOneNode(call: Call, command: Counting, run: () => void): void {
-  if (!wouldRepeatKeys(call, command)) {
+  // A command may begin after its connection has closed, and nothing would then withdraw the advertisement.
+  if (call.session.closed || !wouldRepeatKeys(call, command)) {
     run();
     return;
   }

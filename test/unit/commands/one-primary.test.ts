@@ -138,6 +138,17 @@ describe('an application that sees several primaries', () => {
     assert.match(second!.askAndWait('DBSIZE'), count);
   });
 
+  it('does not count at the node of a connection that closed before its DBSIZE began', () => {
+    const cluster = start(5);
+    const [first, second, third] = connect(cluster, 'jedis');
+    third!.ask('CLUSTER SLOTS');
+    first!.send('DEL absent');
+    const last = first!.send('DBSIZE');
+    first!.client.session.end();
+    advanceUntil(cluster, () => !last.pending);
+    assert.match(second!.askAndWait('DBSIZE'), count);
+  });
+
   it('counts at every node if it has no cluster client, or sees one primary', () => {
     for (const client of connect(start(5), 'jedis')) assert.match(client.askAndWait('DBSIZE'), count);
     for (const client of connect(start(3), 'jedis'))
