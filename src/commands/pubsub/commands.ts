@@ -123,7 +123,9 @@ function unsubscribing(kind: TopicKind, word: string): (call: Call) => void {
     const calls = [first, ...first.takeSameCommand()];
     const namesOf = ({ args }: Call): ByteString[] =>
       args.length > 1 ? args.slice(1).map((arg) => byteString(arg)) : [...known];
+    let isConfirmed = false;
     const confirm = (): void => {
+      isConfirmed = true;
       const answers = calls.map((call) => {
         const replies = namesOf(call).map((name) => {
           known.delete(name);
@@ -136,8 +138,14 @@ function unsubscribing(kind: TopicKind, word: string): (call: Call) => void {
       for (const [at, call] of calls.entries()) sendConfirmations(call, answers[at]!);
     };
     const all = calls.some(({ args }) => args.length === 1) ? known : calls.flatMap(namesOf);
-    if (subscriptions === undefined) confirm();
-    else first.node.pubsub.unsubscribe(kind, all, subscriptions, confirm);
+    if (subscriptions === undefined) {
+      confirm();
+      return;
+    }
+    const { pubsub } = first.node;
+    pubsub.unsubscribe(kind, all, subscriptions, confirm);
+    // In a transaction, the messages that arrive during the wait would follow the confirmation, so delivery ends at once.
+    if (!isConfirmed && subscriptions.order.isHolding) pubsub.unsubscribe(kind, all, subscriptions);
   };
 }
 

@@ -216,6 +216,38 @@ describe('a subscription that is not answered yet', () => {
   });
 });
 
+describe('an UNSUBSCRIBE in a transaction', () => {
+  for (const [protocol, before, queued] of [
+    ['RESP2', [], ['SUBSCRIBE news']],
+    ['RESP3', ['HELLO 3', 'SUBSCRIBE news'], []],
+  ] as const) {
+    it(`waits for the peers, and is followed by no message from that time, in ${protocol}`, () => {
+      const cluster = new PumpedCluster({ updates: OPERATIONS });
+      cluster.advance(1000, 50);
+      new PumpedClient(cluster, 'n1').ask('SUBSCRIBE news');
+      const client = new PumpedClient(cluster, 'n1');
+      for (const line of before) client.ask(line);
+      const exec = ['MULTI', ...queued, 'UNSUBSCRIBE news', 'EXEC'].map((line) => client.send(line)).at(-1)!;
+      const { pubsub } = cluster.node('n1');
+      // Let all but the last announcement be acknowledged.
+      if (queued.length > 0) {
+        const unsubscribe = pubsub.unsubscribe.bind(pubsub);
+        pubsub.unsubscribe = (...args) => {
+          cluster.hold('n3', 'n1');
+          unsubscribe(...args);
+        };
+      } else cluster.hold('n3', 'n1');
+      cluster.pump();
+      assert.equal(new PumpedClient(cluster, 'n2').ask('PUBLISH news x'), ':1|');
+      assert.ok(exec.pending);
+      cluster.releaseAll();
+      cluster.pump();
+      assert.match(shown(exec), /unsubscribe\|\$4\|news\|:0\|$/);
+      assert.deepEqual(client.client.messages, []);
+    });
+  }
+});
+
 describe('announcements', () => {
   it('are not acknowledged after a gap until the full set has arrived', () => {
     const cluster = new PumpedCluster();
