@@ -2,13 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { LISTED_BYTES_MAX } from '../../../src/node/logged/leader/moving-waits.ts';
 import type { Answer } from '../../support/fake-server.ts';
 import { beginLoans, type LoanFixture } from '../../support/loans.ts';
 import { MovingPartitionCluster } from '../../support/moving-partition.ts';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, deliverAll, freeze } from '../../support/pumped-faults.ts';
-import { leaderOf } from '../../support/pumped-logs.ts';
+import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 function sendAll(client: PumpedClient, ...lines: readonly string[]): Answer[] {
@@ -229,5 +230,22 @@ describe('a client that is blocked at a leader that transfers its leadership', (
     cluster.releaseAll();
     assert.deepEqual(repliesOf(cluster, answers), [':2|', ':0|']);
     repliesOf(cluster, blocked);
+  });
+
+  it('is not named beyond the size that a log entry may have, and is served all the same', () => {
+    const cluster = new PumpedCluster({ nodes: 3, updates: OPERATIONS });
+    cluster.advance(200);
+    const former = leaderOf(cluster, 'q')!;
+    const other = cluster.ids.find((id) => id !== former)!;
+    // With its two numbers, each key takes a 256th of the limit.
+    const keys = Array.from({ length: 260 }, (_, at) => `{q}${at}`.padEnd(LISTED_BYTES_MAX / 256 - 16, '.'));
+    const blocked = new PumpedClient(cluster, other).send(['BRPOP', ...keys, '0']);
+    cluster.advance(100, 50);
+    cluster.node(former).drain();
+    const logged = (): number => replicaOf(cluster, other, 'q').state.waits.length;
+    advanceUntil(cluster, () => logged() > 0);
+    assert.equal(logged(), 256);
+    assert.equal(new PumpedClient(cluster, other).askAndWait(['LPUSH', keys.at(-1)!, 'x']), ':1|');
+    assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
   });
 });

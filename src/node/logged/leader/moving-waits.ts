@@ -19,6 +19,10 @@ import type { Job, JobWait } from './job.ts';
 
 /** How long a key waits for its clients, in milliseconds. Their node may have failed or stalled, and they then count as gone. */
 const holdMsMax = 500;
+/** The size of a list of clients, which must fit in a frame, and takes up to six times as much in JSON. Further keys are not held. */
+export const LISTED_BYTES_MAX: number = 4 * 1024 * 1024;
+/** The size of a number in such a list. */
+const numberBytes = 8;
 
 interface AwaitedClients {
   readonly loanKey: LoanKey;
@@ -35,6 +39,21 @@ function isBlocked({ wait }: Job): boolean {
 
 function nameOf(key: ByteString, since: number): string {
   return `${since} ${key}`;
+}
+
+type AwaitedKey = readonly [key: ByteString, clients: AwaitedClients];
+
+/** Lists the keys that fit in `LISTED_BYTES_MAX`. */
+function listOf(keys: readonly AwaitedKey[]): LoggedWaits[] {
+  const list: LoggedWaits[] = [];
+  let bytesLeft = LISTED_BYTES_MAX;
+  for (const [key, { loanKey, waits }] of keys) {
+    const bytes = key.length + (1 + waits.size) * numberBytes;
+    if (bytes > bytesLeft) continue;
+    bytesLeft -= bytes;
+    list.push([loanKey, key, [...waits]]);
+  }
+  return list;
 }
 
 export class MovingWaits {
@@ -99,14 +118,14 @@ export class MovingWaits {
   passOn(isLeaving: (loanKey: LoanKey) => boolean): MovingKey[] {
     const leaving = [...this.#byKey].filter(([, { loanKey }]) => isLeaving(loanKey));
     for (const [key, clients] of leaving) this.#byKey.set(key, { ...clients, until: this.#requestsEndAt });
-    return leaving.map(([key, { loanKey, waits }]) => [loanKey, bytesOf(key), [...waits]]);
+    return listOf(leaving).map(([loanKey, key, waits]) => [loanKey, bytesOf(key), waits]);
   }
 
   /** Returns these queued jobs and the clients that are on their way, for a successor in this group. */
   listWith(jobs: readonly Job[]): LoggedWaits[] {
     const all = new MovingWaits(this.#context);
     for (const job of jobs) if (!job.wait!.isWithdrawn) all.depart(job);
-    return [...this.#byKey, ...all.#byKey].map(([key, { loanKey, waits }]) => [loanKey, key, [...waits]]);
+    return listOf([...this.#byKey, ...all.#byKey]);
   }
 
   /**
