@@ -208,7 +208,7 @@ groups:
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: "The nodes use different policies: dure policy list shows them. During an upgrade from 0.5.0, the defaults differ until it ends"
+          summary: "The nodes use different policies: dure policy list shows them"
       - alert: DureStorageStalls
         expr: increase(dure_storage_stalls_total[10m]) > 0
         for: 10m

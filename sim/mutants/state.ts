@@ -46,8 +46,8 @@ export const STATE_MUTANTS: readonly Mutant[] = [
       },
       {
         file: 'src/node/cluster/state/founding.ts',
-        original: '!live || version < PROTOCOL_VERSION_STATE',
-        mutated: 'false',
+        original: '({ live }) => !live',
+        mutated: '() => false',
       },
       {
         file: quorum,

@@ -134,9 +134,7 @@ export function readMessage<E extends Entry>(
       const common = reader.u48();
       const isUrgent = reader.u8() === 1;
       const checkpoint = reader.u8() === 1 ? reader.blob() : undefined;
-      // A leader of 0.5.0 omits this field. It lets no follower trail, and any urgent message may stand for a request that waits for rows.
-      const named = reader.remaining > 0 ? AWAITED[reader.u8()] : undefined;
-      const awaited = named ?? (isUrgent ? 'rows' : 'entries');
+      const awaited = AWAITED[reader.u8()] ?? 'rows';
       return {
         type,
         ballot,

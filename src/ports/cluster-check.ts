@@ -13,10 +13,7 @@ export type Introduction =
   | { readonly kind: 'member'; readonly clusterId: ClusterId }
   /** The node has no data, and belongs to no cluster yet. */
   | { readonly kind: 'empty' }
-  /**
-   * The node's cluster was created before release 0.6.0, and has no id yet. `actor` identifies its data directory; it is 0 for a
-   * peer that still runs 0.5.0, and so cannot introduce itself.
-   */
+  /** The node's cluster was created before release 0.6.0, and has no id yet. `actor` identifies its data directory. */
   | { readonly kind: 'unnamed'; readonly actor: number };
 
 export interface PeerRefusal {
@@ -32,8 +29,7 @@ export interface ClusterCheck {
   /**
    * Call it for each introduction of an authenticated peer, whether or not that is a member, and whether or not it admits this node.
    *
-   * @param version the protocol version of the connection
    * @returns undefined to admit the peer
    */
-  admit(peer: NodeId, introduction: Introduction, version: number): PeerRefusal | undefined;
+  admit(peer: NodeId, introduction: Introduction): PeerRefusal | undefined;
 }

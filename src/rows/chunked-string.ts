@@ -99,16 +99,12 @@ export class ChunkedString implements StringBytes {
   /** Known once the last chunk has been read. */
   #length: number | undefined = undefined;
 
-  /**
-   * Replaces a collection's contents by `value`, padded with zeros to a `length` that `isWorthChunking`.
-   * @param mayHaveHoles see `extendedTo`
-   */
+  /** Replaces a collection's contents by `value`, padded with zeros to a `length` that `isWorthChunking`. */
   static create(
     collection: Collection,
     value: Uint8Array,
     length: number,
     limits: PartLimits,
-    mayHaveHoles: boolean,
   ): ChunkedString {
     collection.clear();
     collection.kindNew = KIND_CHUNKED;
@@ -117,7 +113,7 @@ export class ChunkedString implements StringBytes {
       const size = Math.min(chunkBytes, length - offset);
       collection.set(nameOfOffset(offset), padded(value.subarray(offset, offset + size), size));
     }
-    const string = new ChunkedString(collection).extendedTo(length, mayHaveHoles);
+    const string = new ChunkedString(collection).extendedTo(length);
     string.#savepoint = collection.changes;
     return string;
   }
@@ -240,25 +236,22 @@ export class ChunkedString implements StringBytes {
     this.#collection.set(nameOfOffset(position - within), chunk);
   }
 
-  /**
-   * Returns the string padded with zeros to at least `length` bytes. Only the result may be used afterwards.
-   * @param mayHaveHoles false while a member of an earlier release, which cannot read holes, may get the string
-   */
-  extendedTo(length: number, mayHaveHoles: boolean): ChunkedString {
+  /** Returns the string padded with zeros to at least `length` bytes. Only the result may be used afterwards. */
+  extendedTo(length: number): ChunkedString {
     if (length <= this.length) return this;
-    this.#change(() => this.#appendZeros(length, mayHaveHoles));
+    this.#change(() => this.#appendZeros(length));
     const extended = new ChunkedString(this.#collection);
     extended.#savepoint = this.#savepoint;
     return extended;
   }
 
-  #appendZeros(length: number, mayHaveHoles: boolean): void {
+  #appendZeros(length: number): void {
     const chunkBytes = this.#chunkBytes;
     const last = this.#chunkAt(this.#lastOffset)!;
     const size = Math.min(chunkBytes, length - this.#lastOffset);
     if (size > last.length) this.#collection.set(nameOfOffset(this.#lastOffset), padded(last, size));
     const added = Math.ceil(length / chunkBytes) - 1 - this.#lastOffset / chunkBytes;
-    const holes = mayHaveHoles ? Math.max(0, added - 1) : 0;
+    const holes = Math.max(0, added - 1);
     for (let offset = this.#lastOffset + (holes + 1) * chunkBytes; offset < length; offset += chunkBytes)
       this.#collection.set(nameOfOffset(offset), new Uint8Array(Math.min(chunkBytes, length - offset)));
     this.#holes += holes;

@@ -9,7 +9,7 @@
  *   read     u32 epoch · u8 log2 of partitions · u8 N · u16 member count, each: text id · f64 weight
  *            · text zone; then each partition's replicas, primary first, u16 each
  *   other    like read; only in `copy` and `switch`
- *   revision u32; omitted if it is 0, as it is while a member may run release 0.5.0
+ *   revision u32; omitted if it is 0, as in the data of release 0.5.0
  *   replaced u16 count, each: text machine · text site · text host · u16 peer port · f64 weight · u48 time · u8 count · u8 1 if vacant; omitted if there are none
  *
  * A cluster with sites has format 2. Each zone is then followed by the text of the site, and each table's members by

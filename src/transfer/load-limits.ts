@@ -31,7 +31,6 @@ export async function readLoadLimits(
     const answer = reply instanceof ErrorReply ? reply.text : 'an unexpected reply';
     throw new TransferError(`the cluster cannot load keys (${answer}). Nothing was written`);
   }
-  // Nodes of 0.5.0 omit `chunkedBytesMax`.
   const [time = 0, pairBytesMax = 0, elementBytesMax = 0, , chunkedBytesMax = 0] = reply.map(Number);
   return { time, pairBytesMax, elementBytesMax, chunkedBytesMax };
 }

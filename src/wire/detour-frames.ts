@@ -16,11 +16,11 @@ import { ByteReader, ByteWriter, byteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import type { NodeId } from '../ports/transport.ts';
 import {
+  DETOUR_FRAME_VERSION,
   FRAME_HEADER_BYTES,
   frameSequence,
   openFrame,
   PROTOCOL_VERSION,
-  PROTOCOL_VERSION_MIN,
   sealFrame,
 } from './frame.ts';
 
@@ -47,8 +47,7 @@ export function encodeDetourFrame(
   bootId: number,
 ): Uint8Array {
   const writer = new ByteWriter(FRAME_HEADER_BYTES + 16 + source.length + target.length + body.length);
-  // The frame crosses several connections, so it has the version that every member speaks.
-  openFrame(writer, PROTOCOL_VERSION_MIN);
+  openFrame(writer, DETOUR_FRAME_VERSION);
   writer.u8(types.indexOf(type));
   writer.text(source);
   writer.text(target);

@@ -25,11 +25,11 @@ import { CodedError } from '../base/errors.ts';
  */
 export const PROTOCOL_VERSION = 11;
 
-/** The version of release 0.6.0, which is the first with a cluster state. */
-export const PROTOCOL_VERSION_STATE = 10;
-
 /** The oldest supported version. A rolling upgrade needs it to be at most the previous release's latest. */
-export const PROTOCOL_VERSION_MIN = 9;
+export const PROTOCOL_VERSION_MIN = 10;
+
+/** The version byte of the frames of `detour-frames.ts`. They cross several connections, so it depends on none of them. */
+export const DETOUR_FRAME_VERSION = 9;
 
 const versionAt = 8;
 const bootIdAt = 9;
@@ -101,7 +101,8 @@ export function checkFrame(frame: Uint8Array): void {
     throw new CodedError('corrupt', 'none', `frame of ${frame.length} bytes fails its checksum`);
   }
   const version = frame[versionAt]!;
-  if (version < PROTOCOL_VERSION_MIN || version > PROTOCOL_VERSION) {
+  const isSpoken = version >= PROTOCOL_VERSION_MIN && version <= PROTOCOL_VERSION;
+  if (!isSpoken && !(version === DETOUR_FRAME_VERSION && frameSequence(frame) === 0)) {
     throw new CodedError(
       'protocol',
       'none',

@@ -13,9 +13,8 @@
  * that reason never changes either (`isVersionRefusal`). The boot id is random per process, so a new one
  * means that the peer has restarted.
  *
- * From protocol 10 on, both ends add a `Greeting`. Release 0.5.0 closes the connection without an answer if a hello has
- * trailing bytes, but reads the expected id only after it has accepted the version. So the hello has its greeting inside that
- * text field, after a zero byte.
+ * Both ends add a `Greeting`. That of a hello is inside the text field of the expected id, after a zero byte, because a hello with
+ * trailing bytes gets no answer, not even a refusal of its version.
  */
 
 import type { NodeAddress } from '../base/address.ts';
@@ -46,9 +45,6 @@ const introductionKinds = ['empty', 'member', 'unnamed'] as const;
 /** Takes the place of `FirstTable.isReleased` in a welcome that has a greeting, but no first table. */
 const noFirstTable = 2;
 
-/** The first protocol version with a `Greeting`. */
-export const GREETING_VERSION = 10;
-
 /** Where a node listens, according to its own configuration. */
 export interface Announcement {
   readonly address: NodeAddress;
@@ -61,7 +57,7 @@ export interface Greeting extends Announcement {
   readonly introduction: Introduction;
 }
 
-/** Returns the introduction of a peer, which has sent no greeting if it runs release 0.5.0. */
+/** Returns the introduction of a peer, which has sent no greeting if it is older than `PROTOCOL_VERSION_MIN`. */
 export function introductionOf({ greeting }: Handshake): Introduction {
   return greeting?.introduction ?? { kind: 'unnamed', actor: 0 };
 }
@@ -334,7 +330,11 @@ function checkVersion(local: HandshakeIdentity, hello: Hello): string | undefine
   if (hello.protocolVersion <= latest && hello.protocolVersion >= least) return undefined;
   const theirs = `${versionRefusal}: "${hello.nodeId}" speaks ${hello.protocolVersion}, "${local.nodeId}" speaks`;
   if (least >= latest) return `${theirs} ${latest}; run the same release on both`;
-  return `${theirs} ${least} to ${latest}; run the same or consecutive releases on both (docs/operating/upgrading.md)`;
+  const older = hello.protocolVersion < least ? hello.nodeId : local.nodeId;
+  return (
+    `${theirs} ${least} to ${latest}; the release of "${older}" is too old for a rolling upgrade to the other's: upgrade to each ` +
+    'release in turn, or stop all nodes and start them with the later release (docs/operating/upgrading.md)'
+  );
 }
 
 function namesOf(ids: ReadonlySet<NodeId>): string {

@@ -30,14 +30,13 @@ const OVER = 131;
 const FORWARD = 12;
 const FORWARD_REPLY = 13;
 const SCAN = 14;
-/** A SCAN with the time as of which keys expire. Release 0.5.0 does not know it. */
+/** A SCAN with the time as of which keys expire. */
 const SCAN_AT = 132;
 /** A SCAN of one database, with or without such a time. See `PROTOCOL_VERSION_DATABASE_SCAN`. */
 const SCAN_DATABASE = 133;
 const SCAN_REPLY = 15;
 const COUNT = 16;
 const COUNT_REPLY = 17;
-/** Release 0.5.0 knows neither of these two. */
 const SURVEY = 138;
 const SURVEY_REPLY = 139;
 const REPAIR_WRITE = 18;

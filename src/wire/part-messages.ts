@@ -11,7 +11,7 @@ import { TIMESTAMP_BYTES, writeFamilyHeader } from './messages.ts';
 export const LIST = 140;
 /**
  * Like LIST, followed by a time (u48). It asks only for the parts that have changed since then, as far as the replica has
- * recorded them. Protocol 9 does not have it.
+ * recorded them.
  */
 export const LIST_CHANGED = 145;
 /** u32 count, then each part's element and row timestamp; all zero if the row is not durable yet. */

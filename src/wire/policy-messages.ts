@@ -1,6 +1,6 @@
 /**
  * The encoding of a policy, and the messages of a policy switch (`src/node/cluster/policies/policy-switch.ts`). The other types of
- * this family belong to release 0.5.0 (`src/node/cluster/former-rules/`).
+ * this family carry the rules of release 0.5.0 (`src/node/cluster/former-rules/`).
  *
  *   SWITCH    u8 question, former rules; answered by SWITCHED once it is true
  *   SWITCHED  former rules

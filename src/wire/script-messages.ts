@@ -2,7 +2,6 @@
  * Messages of the script cache (`src/node/services/scripts/script-handler.ts`).
  *
  *   ASK        text sha; answered by ANSWER
- *   SOURCE     text sha, blob source; announces a loaded script to or from a node of protocol 9
  *   ANSWER     text sha, blob source (empty if unknown), u8 1 if it was loaded, text the sender's flush mark
  *   STORE      text flush mark, u16 count, count × (text sha, blob source); answered by STORED unless the ID is 0
  *   STORED     no body
@@ -14,24 +13,14 @@ import type { Script } from '../ports/scripts.ts';
 import { FAMILY_SCRIPTS, writeFamilyHeader } from './messages.ts';
 
 export const SCRIPT_ASK: number = FAMILY_SCRIPTS * 10;
-export const SCRIPT_SOURCE: number = FAMILY_SCRIPTS * 10 + 1;
 export const SCRIPT_ANSWER: number = FAMILY_SCRIPTS * 10 + 2;
 export const SCRIPT_STORE: number = FAMILY_SCRIPTS * 10 + 3;
 export const SCRIPT_STORED: number = FAMILY_SCRIPTS * 10 + 4;
 export const SCRIPT_INVENTORY: number = FAMILY_SCRIPTS * 10 + 5;
 
-/** The first protocol version with STORE, STORED and INVENTORY. */
-export const SCRIPT_REPLICATION_VERSION = 10;
-
 export function writeScriptAsk(writer: ByteWriter, id: number, sha: string): void {
   writeFamilyHeader(writer, SCRIPT_ASK, id);
   writer.text(sha);
-}
-
-export function writeScriptSource(writer: ByteWriter, sha: string, source: Uint8Array): void {
-  writeFamilyHeader(writer, SCRIPT_SOURCE, 0);
-  writer.text(sha);
-  writer.blob(source);
 }
 
 export interface ScriptAnswer {

@@ -13,7 +13,7 @@
  *   value      u32 length, a topology (`src/topology/codec.ts`) or a decree (`src/node/cluster/state/cluster-state.ts`)
  *
  * The id of a request is the current revision of the cluster state, and that of an answer is the index of the voter's memory
- * (`src/paxos/quorum.ts`). Release 0.5.0 sends 0 for both, which is right as long as it may be a member.
+ * (`src/paxos/quorum.ts`).
  */
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';

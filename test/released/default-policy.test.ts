@@ -1,6 +1,6 @@
 /**
  * The default policy changes from PA/EC in 0.5.0 to PC/EC. With sites the two take different paths, so no node may start
- * with the one while its peers run the other.
+ * with the one while its peers run the other. All nodes stop for an upgrade from 0.5.0.
  */
 
 import assert from 'node:assert/strict';
@@ -14,6 +14,8 @@ import { converge, temporaryNodes } from './stored.ts';
 
 // Long timeouts, because other tests may keep the machine busy.
 const settings = { partitions: 16, limits: { requestTimeoutMs: '10s', silenceMaxMs: '3s' } };
+const sites = { eu1: 'eu', us1: 'us', asia1: 'asia' };
+const disagreement = /the default policy is PA\/EC on \w+ but PC\/EC here[\s\S]*Set "policy: PA\/EC"/;
 const bothChoices = /To keep PA\/EC, add "policy: PA\/EC"[\s\S]*To adopt PC\/EC.*dure policy set "" PC\/EC/;
 
 /** Runs a command against a node. */
@@ -37,12 +39,10 @@ function assertRefused({ code, stdout, stderr }: ProcessResult, message: RegExp)
 
 describe('three sites of 0.5.0 that name no default policy', () => {
   const members = ['eu1', 'us1', 'asia1'];
-  const sites = { eu1: 'eu', us1: 'us', asia1: 'asia' };
   const { directory, nodes } = temporaryNodes({ nodes: [...members, 'eu2'], settings, sites });
   const released = installReleased(FIFTH_RELEASE, join(directory, 'program')).command;
   const tryStart = (name: string): Promise<ProcessResult> =>
     nodes.spawn(name, DURE, members).finished(60_000);
-  const disagreement = /the default policy is PA\/EC on \w+ but PC\/EC here[\s\S]*Set "policy: PA\/EC"/;
   let count = 0;
 
   /** Increments a counter in one site, and waits until all sites have it. */
@@ -79,41 +79,37 @@ describe('three sites of 0.5.0 that name no default policy', () => {
     await incrementAt('eu1');
   });
 
-  it('refuse an upgraded node with an empty directory, at every attempt', async () => {
-    await nodes.stop('asia1');
-    rmSync(nodes.dataOf('asia1'), { recursive: true });
-    assertRefused(await tryStart('asia1'), disagreement);
-    assertRefused(await tryStart('asia1'), disagreement);
-  });
-
-  it('accept a node whose configuration keeps PA/EC', async () => {
-    nodes.extraSettings.set('asia1', { policy: 'PA/EC' });
-    await nodes.start(['asia1'], DURE, members);
-    await nodes.settled();
-    await incrementAt('asia1');
-  });
-
-  it('refuse that node again after it has gone back to 0.5.0 and to no name', async () => {
-    nodes.extraSettings.delete('asia1');
-    await nodes.stop('asia1');
-    await nodes.start(['asia1'], released, members);
-    await nodes.stop('asia1');
-    assertRefused(await tryStart('asia1'), bothChoices);
-    await nodes.start(['asia1'], released, members);
-    await nodes.settled();
-  });
-
   it('upgrade with unchanged configurations once PC/EC is set at run time', async () => {
     const { code, stderr } = await dureAt(nodes, 'us1', released, 'policy', 'set', '', 'PC/EC');
     assert.equal(code, 0, stderr);
     assert.equal((await checkConfig(nodes, 'eu1', members)).code, 0);
-    for (const name of members) {
-      await nodes.stop(name);
-      if (name === 'asia1') rmSync(nodes.dataOf(name), { recursive: true });
-      await nodes.start([name], DURE, members);
-      await nodes.settled();
-      await incrementAt(name);
-    }
+    await Promise.all(members.map((name) => nodes.stop(name)));
+    rmSync(nodes.dataOf('asia1'), { recursive: true });
+    await nodes.start(members, DURE, members);
+    await nodes.settled();
+    for (const name of members) await incrementAt(name);
+  });
+});
+
+describe('three sites of 0.5.0 that keep PA/EC, and await their last member', () => {
+  const members = ['eu1', 'us1', 'asia1'];
+  const { directory, nodes } = temporaryNodes({ nodes: members, settings, sites });
+
+  it('refuse an emptied node that does not name it, at every attempt, and accept one that does', async () => {
+    await nodes.startAll(installReleased(FIFTH_RELEASE, join(directory, 'program')).command);
+    await nodes.settled();
+    assert.equal(await nodes.ask('eu1', 'INCR', 'count'), '(integer) 1');
+    for (const name of members) await converge(nodes, name, [{ words: ['GET', 'count'], reply: '1' }]);
+    await Promise.all(members.map((name) => nodes.stop(name)));
+    for (const name of ['eu1', 'us1']) nodes.extraSettings.set(name, { policy: 'PA/EC' });
+    await nodes.start(['eu1', 'us1'], DURE);
+    rmSync(nodes.dataOf('asia1'), { recursive: true });
+    for (let left = 2; left > 0; left--)
+      assertRefused(await nodes.spawn('asia1', DURE).finished(60_000), disagreement);
+    nodes.extraSettings.set('asia1', { policy: 'PA/EC' });
+    await nodes.start(['asia1'], DURE);
+    await nodes.settled();
+    assert.equal(await nodes.ask('asia1', 'INCR', 'count'), '(integer) 2');
   });
 });
 
@@ -121,27 +117,31 @@ describe('a cluster of 0.5.0 that gets its first site', () => {
   const members = ['n1', 'n2', 'n3'];
   const { directory, nodes } = temporaryNodes({ nodes: members, settings });
   const released = installReleased(FIFTH_RELEASE, join(directory, 'program')).command;
-  const addSite = (): Promise<ProcessResult> => dureAt(nodes, 'n1', DURE, 'site', 'add', 'eu');
 
   before(async () => {
     await nodes.startAll(released);
     await nodes.connected();
   });
 
-  it('cannot get it while its nodes have different defaults', async () => {
+  it('cannot be upgraded one node at a time, and the nodes of both releases say what to do', async () => {
     assert.equal((await checkConfig(nodes, 'n1', members)).code, 0);
     await nodes.stop('n1');
     await nodes.start(['n1'], DURE);
-    await nodes.settled();
-    const { code, stderr } = await addSite();
-    assert.equal(code, 1);
-    assert.match(stderr, /PC\/EC on n1.*nothing was changed/);
+    for (const name of ['n1', 'n2'])
+      await nodes.processes
+        .get(name)!
+        .waitForOutput(/is too old for a rolling upgrade.*stop all nodes/, 60_000);
+    const reached = (await nodes.status('n1')).members.filter(({ reachable }) => reachable);
+    assert.deepEqual(
+      reached.map(({ id }) => id),
+      ['n1'],
+    );
   });
 
   it('gets it after the upgrade, is told the cost, and restarts without a named policy', async () => {
     await nodes.restartAll(DURE);
     await nodes.settled();
-    const { code, stdout, stderr } = await addSite();
+    const { code, stdout, stderr } = await dureAt(nodes, 'n1', DURE, 'site', 'add', 'eu');
     assert.equal(code, 0, stdout + stderr);
     assert.match(stdout, /The default policy is PC\/EC\. With several sites:\n.*round trip between sites/);
     await nodes.restartAll(DURE);
@@ -149,7 +149,7 @@ describe('a cluster of 0.5.0 that gets its first site', () => {
     assert.equal(await nodes.ask('n2', 'INCR', 'count'), '(integer) 1');
   });
 
-  it('cannot go back to 0.5.0, now that it has an id', async () => {
+  it('cannot go back to 0.5.0', async () => {
     await nodes.stop('n1');
     const { code, stderr } = await nodes.spawn('n1', released).finished(60_000);
     assert.equal(code, 1);

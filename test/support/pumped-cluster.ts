@@ -121,8 +121,8 @@ export interface PumpedOptions {
   readonly witness?: string;
   /** Seeds the nodes' random numbers, and so the cluster's id. */
   readonly seed?: number;
-  /** The members that speak the protocol of release 0.5.0, until `olderMembers` loses them. All disks are then of that release. */
-  readonly olderMembers?: readonly NodeId[];
+  /** If it is set, all disks are of release 0.5.0, and these members are not started. The cluster awaits its id until they are. */
+  readonly awaitedMembers?: readonly NodeId[];
   /** Derives the initial topology from the bootstrap topology. */
   readonly topology?: (bootstrap: Topology) => Topology;
 }
@@ -170,12 +170,11 @@ export class PumpedCluster extends PumpedNetwork {
     this.#policies = new PolicyTable(fallback, options.rules ?? [], n);
     const topology = options.topology?.(Topology.bootstrap(this.#members, this.table));
     for (const id of this.ids) this.machines.set(id, this.#newMachine(id, topology));
-    for (const id of options.olderMembers ?? []) this.olderMembers.add(id);
-    for (const { storage } of this.olderMembers.size > 0 ? this.machines.values() : []) {
+    for (const { storage } of options.awaitedMembers !== undefined ? this.machines.values() : []) {
       storage.entries.set(affiliationKey, affiliationRecord(UNNAMED_CLUSTER));
       storage.entries.set(formerRulesKey, formerRulesRecord([]));
     }
-    for (const id of this.ids) this.#start(id);
+    for (const id of this.ids) if (!options.awaitedMembers?.includes(id)) this.#start(id);
     this.pump();
     for (const machine of this.machines.values())
       machine.storage.automatic = options.storageAutomatic ?? true;

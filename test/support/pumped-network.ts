@@ -23,8 +23,6 @@ import {
   frameSequence,
   openFrame,
   PROTOCOL_VERSION,
-  PROTOCOL_VERSION_MIN,
-  PROTOCOL_VERSION_STATE,
   sealFrame,
 } from '../../src/wire/frame.ts';
 import { GOSSIP_DELAYS, readDelays, readGossipTarget } from '../../src/wire/gossip-messages.ts';
@@ -83,8 +81,6 @@ const background: ReadonlySet<string> = new Set([
   'state',
 ]);
 
-const notIntroduced = { kind: 'unnamed', actor: 0 } as const;
-
 export abstract class PumpedNetwork {
   readonly #ids: NodeId[] = [];
   readonly #pipes: Map<string, Pipe> = new Map();
@@ -96,8 +92,6 @@ export abstract class PumpedNetwork {
   trace: string[] = [];
   /** The number of probes, echoes and envelopes delivered. */
   detourFrames = 0;
-  /** The nodes whose connections use the protocol of release 0.5.0, from the next handshake on. */
-  readonly olderMembers: Set<NodeId> = new Set();
   /** The members whose links use the protocol of the previous release. */
   readonly previousMembers: Set<NodeId> = new Set();
 
@@ -202,7 +196,6 @@ export abstract class PumpedNetwork {
   }
 
   #versionOf(a: NodeId, b: NodeId): number {
-    if (this.olderMembers.has(a) || this.olderMembers.has(b)) return PROTOCOL_VERSION_MIN;
     const isPrevious = this.previousMembers.has(a) || this.previousMembers.has(b);
     return isPrevious ? PROTOCOL_VERSION - 1 : PROTOCOL_VERSION;
   }
@@ -211,12 +204,7 @@ export abstract class PumpedNetwork {
   #shakeHands(a: NodeId, b: NodeId): boolean {
     const [one, other] = [a, b].map((id) => this.handlerOf(id)?.clusterCheck);
     if (one?.introduction === undefined || other?.introduction === undefined) return false;
-    const version = this.#versionOf(a, b);
-    const [ofOne, ofOther] =
-      version < PROTOCOL_VERSION_STATE
-        ? [notIntroduced, notIntroduced]
-        : [one.introduction, other.introduction];
-    const refusals = [other.admit(a, ofOne, version), one.admit(b, ofOther, version)];
+    const refusals = [other.admit(a, one.introduction), one.admit(b, other.introduction)];
     return refusals.every((refusal) => refusal === undefined);
   }
 

@@ -27,7 +27,6 @@ import {
   checkWelcome,
   decodeHandshake,
   encodeHandshake,
-  GREETING_VERSION,
   type Greeting,
   HANDSHAKE_BYTES_MAX,
   type HandshakeIdentity,
@@ -63,7 +62,7 @@ export interface OutboundOptions {
   /** Returns this node's greeting, or undefined until it has started. */
   readonly greeting: () => Greeting | undefined;
   /** See `ClusterCheck.admit`. */
-  readonly admit: (introduction: Introduction, version: number) => PeerRefusal | undefined;
+  readonly admit: (introduction: Introduction) => PeerRefusal | undefined;
   /** Returns the current identity; its members and epoch change over time. */
   readonly identity: () => HandshakeIdentity;
   readonly times: TransportTimes;
@@ -310,7 +309,7 @@ export class OutboundConnection {
       }
       const { clusterName, nodeId, bootId } = identity;
       const names = { clusterName, nodeId, nodeIdExpected: peer, bootId };
-      const greeting = version >= GREETING_VERSION ? this.#options.greeting() : undefined;
+      const greeting = this.#options.greeting();
       socket.write(encodeHandshake({ kind: 'hello', protocolVersion: version, ...names, greeting }));
     });
     socket.on('data', (chunk: Buffer) => {
@@ -368,7 +367,7 @@ export class OutboundConnection {
     if (answer.kind !== 'welcome' || answer.nodeId !== peer) {
       throw new CodedError('protocol', 'none', `the answer to the hello is not a welcome from "${peer}"`);
     }
-    const refusal = this.#options.admit(introductionOf(answer), this.#version);
+    const refusal = this.#options.admit(introductionOf(answer));
     if (!this.#owns(socket)) return;
     if (refusal !== undefined) {
       this.#failWith(refusal);
@@ -401,7 +400,7 @@ export class OutboundConnection {
       return;
     }
     // This node too must learn which cluster the peer belongs to.
-    const own = greeting && admit(greeting.introduction, this.#version);
+    const own = greeting && admit(greeting.introduction);
     if (!this.#owns(socket)) return;
     this.#failWith(weightierRefusal(own, { reason, isPending })!);
   }

@@ -315,7 +315,7 @@ export class TcpTransport implements Transport {
       lookups: this.#options.lookups ?? HOST_LOOKUPS,
       proxy: () => dialTarget?.(peer),
       greeting: () => this.#greeting,
-      admit: (introduction, version) => this.#clusterCheck!.admit(peer, introduction, version),
+      admit: (introduction) => this.#clusterCheck!.admit(peer, introduction),
       identity: () => this.#identity,
       times: this.#times,
       isDistant: () => this.#distant.has(peer),
@@ -400,13 +400,13 @@ export class TcpTransport implements Transport {
     if (check?.introduction === undefined)
       return { kind: 'refusal', reason: 'this node is starting', isPending: true };
     // The cluster is checked first: for a node of another cluster, "unknown node" would hide the cause.
-    const foreign = check.admit(hello.nodeId, introductionOf(hello), hello.protocolVersion);
+    const foreign = check.admit(hello.nodeId, introductionOf(hello));
     const reason = checkMembership(this.#identity, hello.nodeId) ?? this.#checkDuplicate(hello);
     const refusal = weightierRefusal(
       foreign,
       reason === undefined ? undefined : { reason, isPending: false },
     );
-    const greeting = hello.greeting && this.#greeting;
+    const greeting = this.#greeting;
     if (refusal !== undefined) return { kind: 'refusal', ...refusal, greeting };
     this.#register(connection, hello, socket);
     const { nodeId, bootId } = this.#identity;

@@ -3,7 +3,7 @@
  *
  * Its arguments are part of the peer protocol: the key, `N` to leave an existing key unchanged, and the
  * encoded collection (`src/rows/collection-bytes.ts`). RESTORE adds the number of elements (u32), because a payload may
- * name one twice. A node of protocol 9 ignores that number.
+ * name one twice.
  */
 
 import { type ByteString, ByteWriter, byteString, bytesOf, readU32 } from '../../base/bytes.ts';

@@ -56,8 +56,11 @@ interface PreparedStep extends KeyStep {
 }
 
 export function loadLimitsOf({ node }: Call): Required<LoadLimits> {
-  const chunkedBytesMax = node.hasOlderMember === true ? 0 : CHUNKED_BYTES_MAX;
-  return { pairBytesMax: node.pairBytesMax, elementBytesMax: COLLECTION_BYTES_MAX, chunkedBytesMax };
+  return {
+    pairBytesMax: node.pairBytesMax,
+    elementBytesMax: COLLECTION_BYTES_MAX,
+    chunkedBytesMax: CHUNKED_BYTES_MAX,
+  };
 }
 
 /** Returns the options of a request that must end by a wall-clock deadline. */

@@ -18,7 +18,7 @@ export const FILL_STRING_TRANSACTION = 'fill-string';
 
 /** Returns the error for a string that does not fit in one row, at a key that cannot have chunks. */
 export function noChunksError(pairBytesMax: number): CodedError {
-  const message = `key and value together would exceed the limit of ${pairBytesMax} bytes (limits.pairBytesMax); nothing was written; only a string in chunks may be longer, which needs a single leader for the key, and all nodes upgraded`;
+  const message = `key and value together would exceed the limit of ${pairBytesMax} bytes (limits.pairBytesMax); nothing was written; only a string in chunks may be longer, which needs a single leader for the key`;
   return new CodedError('pair-too-large', 'fail', message);
 }
 

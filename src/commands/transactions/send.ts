@@ -40,7 +40,7 @@ export function sendTransaction(
   const { data, requestOptions, session } = first;
   // A wide transaction of pipelined commands fails rather than move a large value or collection, and its commands then run one by one.
   const isCombined = first.stage === 'combined';
-  const name = isCombined && first.node.hasOlderMember !== true ? PIPELINE_TRANSACTION : EXEC_TRANSACTION;
+  const name = isCombined ? PIPELINE_TRANSACTION : EXEC_TRANSACTION;
   const hasScript = calls.some(({ command }) => command.spec.family === 'scripting');
   const send = (commands: readonly (readonly Uint8Array[])[]): void => {
     const { database, protocol } = session;

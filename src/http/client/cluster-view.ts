@@ -319,8 +319,8 @@ function mergeMutual(reasons: readonly SharedReason[]): readonly SharedReason[] 
 
 /** Returns reasons for nodes whose policies differ from the others'. */
 function policyFindings(answers: readonly StatusResponse[]): readonly SharedReason[] {
-  const reports = answers.flatMap(({ node, policies, version }) =>
-    policies === undefined ? [] : [{ node, known: policies, version }],
+  const reports = answers.flatMap(({ node, policies }) =>
+    policies === undefined ? [] : [{ node, known: policies }],
   );
   return differencesOf(reports).map(({ node, what, action }) => ({
     code: 'policies-differ',

@@ -14,26 +14,11 @@ export interface PolicyDifference {
 interface PolicyReport {
   readonly node: string;
   readonly known: PoliciesStatus;
-  /** The node's release, if the caller knows it. */
-  readonly version?: string;
 }
 
-/** Compares the policies that the nodes have in effect. */
+/** Compares the policies that the nodes have in effect. The members agree on them, so they differ only while one has missed a change. */
 export function differencesOf(reports: readonly PolicyReport[]): readonly PolicyDifference[] {
-  if (reports.every(({ known }) => known.inForce === reports[0]!.known.inForce)) return [];
-  const behind = [...Map.groupBy(reports, ({ version }) => version).values()].flatMap(withinRelease);
-  if (behind.length > 0) return behind;
-  return [
-    {
-      node: '',
-      what: 'the nodes use different policies because they run releases with different defaults',
-      action: 'finish the upgrade',
-    },
-  ];
-}
-
-/** The members agree on their policies, so nodes of one release differ only while one has missed a change. */
-function withinRelease(reports: readonly PolicyReport[]): PolicyDifference[] {
+  if (reports.length === 0) return [];
   const newest = reports.reduce((one, other) => (other.known.changedAt > one.known.changedAt ? other : one));
   const action = 'a node receives missed changes within seconds of becoming reachable';
   const differing = reports.filter(({ known }) => known.inForce !== newest.known.inForce);

@@ -52,7 +52,6 @@ export function memberAsker<Part>(
       const response = await httpCall(formatAddress(host, httpPort), `${path}?${search}`, call);
       const body: unknown = JSON.parse(await readBodyText(response));
       if (response.status === 200) return body as Part;
-      if (response.status === 404) return missing('it runs a release without this report; upgrade it');
       return missing((body as Partial<ProblemBody>).detail ?? `it answered HTTP ${response.status}`);
     } catch (error) {
       return missing(describeCallError(error, timeoutMs));

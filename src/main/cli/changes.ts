@@ -27,10 +27,7 @@ export interface EnableOptions {
 /** Returns a reply of DURE.CHANGES that is no error. @throws TransferError */
 export function checked(reply: RespValue): RespValue {
   if (!(reply instanceof ErrorReply)) return reply;
-  const isUnknown = reply.message.startsWith('unknown command');
-  throw new TransferError(
-    isUnknown ? 'a node runs a release without the change feed: upgrade all nodes' : reply.message,
-  );
+  throw new TransferError(reply.message);
 }
 
 async function ask(cluster: Cluster, ...args: readonly Argument[]): Promise<RespValue> {

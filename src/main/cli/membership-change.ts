@@ -32,7 +32,7 @@ import {
   waitAdvice,
 } from './node-view.ts';
 import { ProgressLine } from './progress-line.ts';
-import { defaultPolicyForSites } from './site-default.ts';
+import { defaultPolicyCost } from './site-default.ts';
 
 export interface NodeCommandOptions extends SeedOptions {
   readonly json: boolean;
@@ -68,12 +68,7 @@ export async function runNodeChange(command: NodeCommand, options: NodeCommandOp
   const resolved = command.kind === 'lost-site' ? removalOf(command, snapshot) : command;
   if (typeof resolved === 'string') return printProblems([resolved]);
   if (command.kind === 'site' && command.role !== 'new') {
-    const { problem, lines } = await defaultPolicyForSites(
-      addressesOf(snapshot),
-      login,
-      snapshot.answers[0]!.replicas,
-    );
-    if (problem !== undefined) return printProblems([problem]);
+    const lines = await defaultPolicyCost(addressesOf(snapshot), login, snapshot.answers[0]!.replicas);
     (options.json ? process.stderr : process.stdout).write(lines.map((line) => `${line}\n`).join(''));
   }
   const call = callOf(resolved);

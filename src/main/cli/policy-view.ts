@@ -17,8 +17,6 @@ export interface NodePolicies {
   readonly address: string;
   readonly answer: PoliciesResponse | undefined;
   readonly problem: string;
-  /** The release of a node that has answered. */
-  readonly version?: string;
 }
 
 /** A policy and the nodes that use it. */
@@ -82,8 +80,8 @@ export function mergePolicies(reports: readonly NodePolicies[]): PoliciesView {
 
 /** Explains why the nodes' policies differ. */
 function remarksOf(nodes: readonly NodePolicies[]): readonly string[] {
-  const reports = nodes.flatMap(({ answer, version = '' }) =>
-    answer?.known === undefined ? [] : [{ node: answer.node, known: answer.known, version }],
+  const reports = nodes.flatMap(({ answer }) =>
+    answer?.known === undefined ? [] : [{ node: answer.node, known: answer.known }],
   );
   return differencesOf(reports).map(({ what, action }) => `${what}: ${action}`);
 }

@@ -44,7 +44,7 @@ export async function runPolicyList(
         found.login,
       );
       return 'body' in reply
-        ? { id, address, answer: reply.body, problem: '', version: node.answer.version }
+        ? { id, address, answer: reply.body, problem: '' }
         : { id, address, answer: undefined, problem: reply.problem };
     }),
   );

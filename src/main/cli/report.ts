@@ -21,9 +21,6 @@ export interface ReportOptions extends SeedOptions {
 
 type Report = TopResponse | UsageResponse;
 
-/** The last release without the reports. */
-const releaseWithout = /^0\.[0-5]\./;
-
 /** Returns the exit code: 0 if the report covers the whole cluster. */
 export async function runReport(
   kind: ReportKind,
@@ -68,11 +65,6 @@ async function fetchReport(
   const problems: string[] = [];
   for (const node of nodes) {
     if (node.answer === undefined) continue;
-    const { version } = node.answer;
-    if (releaseWithout.test(version)) {
-      problems.push(`${node.id} runs Dure ${version}, which has no "dure ${kind}"; upgrade it`);
-      continue;
-    }
     const reply = await callNode<Report>(node, call, login);
     if ('body' in reply) return reply.body;
     if (!reply.mayTryAnother) return [reply.problem];

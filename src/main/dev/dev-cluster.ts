@@ -12,7 +12,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { LockedError, lockDirectory, lockOwner } from '../../adapters/storage/directory-lock.ts';
 import type { Login } from '../../http/client/http-call.ts';
 import { alignedLines, fail } from '../cli/output.ts';
-import { defaultPolicyForSites } from '../cli/site-default.ts';
+import { defaultPolicyCost } from '../cli/site-default.ts';
 import { AUTOSCALE_SETTINGS } from '../config/autoscale.ts';
 import { callTlsOf } from '../config/call-tls.ts';
 import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts';
@@ -341,7 +341,7 @@ async function siteCostOf(
   const inSites = children.filter(({ node, isReady }) => isReady && node.site !== undefined);
   if (inSites.length === 0) return [];
   const nodes = inSites.map(({ node }) => ({ id: node.id, address: `127.0.0.1:${node.httpPort}` }));
-  const { lines } = await defaultPolicyForSites(nodes, login, config.replicas);
+  const lines = await defaultPolicyCost(nodes, login, config.replicas);
   return lines.length > 0 ? lines : costWithSites(config.policy, config.replicas);
 }
 

@@ -1,7 +1,7 @@
 /**
- * Keeps a cluster with sites on one default policy while the built-in default changes, from PA/EC up to release 0.5.0 to
- * PC/EC. Without sites both use the same log, so nodes may mix them. With sites, PA/EC uses the log of a site and PC/EC that
- * of the cluster, and neither log sees the other's writes.
+ * Keeps a cluster with sites on one default policy when it is upgraded from release 0.5.0 or earlier, whose built-in default was PA/EC
+ * and not PC/EC. Without sites both use the same log. With sites, PA/EC uses the log of a site and PC/EC that of the cluster, and
+ * neither log sees the other's writes.
  *
  * Once the cluster has an id, its members agree on the policy. Until then, the check applies unless the node has run with
  * this default, which `members.json` records:
@@ -43,7 +43,6 @@ interface MemberDefault {
 /** Returns the kind of release that last ran on the directory, or undefined if none has. */
 function lastRelease(config: NodeConfig): 'earlier' | 'present' | undefined {
   const saved = readMembersFile(config);
-  // An earlier release rewrites this file without the field, so a rollback counts.
   if (saved !== undefined) return saved.writtenBy === undefined ? 'earlier' : 'present';
   const identity = readIdentity(config);
   return identity !== undefined && earlierCreators.includes(identity.createdBy) ? 'earlier' : undefined;
@@ -96,7 +95,7 @@ export interface DefaultPolicyCheck {
 }
 
 /**
- * Call it before the node joins, and before it writes anything that the previous release would not read.
+ * Call it before the node joins, and before it writes anything that the earlier release would not read.
  *
  * @throws StartError if the node might run the default policy on another path than its peers
  */
@@ -111,12 +110,12 @@ export async function checkDefaultPolicy(check: DefaultPolicyCheck): Promise<voi
     ? [unnamedProblem, ...DEFAULT_POLICY_CHOICES]
     : disagreement(config, await askMembers(config, addresses));
   if (problem === undefined) return;
-  const outcome = 'The node was not started, and its data is unchanged: the previous release still opens it.';
+  const outcome = 'The node was not started, and its data is unchanged: the earlier release still opens it.';
   throw new StartError(EXIT.config, [...problem, outcome].join('\n'));
 }
 
 /**
- * Predicts `checkDefaultPolicy` for `dure config check`. The previous release may still run and hold the database, so the
+ * Predicts `checkDefaultPolicy` for `dure config check`. The earlier release may still run and hold the database, so the
  * members are asked instead.
  *
  * @returns why the node would not start, or a note that applies only if the cluster is being upgraded
@@ -129,7 +128,7 @@ export async function previewDefaultPolicy(
   // A configuration without a data directory may describe another machine, so its members are not contacted.
   const saved = readMembersFile(config)?.members.map(({ http }) => http) ?? httpAddresses(config.members);
   const addresses = last === undefined ? [] : saved.filter((address) => address !== '');
-  // `queryMembers` skips this node's own address, at which the previous release may answer.
+  // `queryMembers` skips this node's own address, at which the earlier release may answer.
   const members = await askMembers({ ...config, self: { ...config.self, httpPort: 0 } }, addresses);
   if (members.some(({ isSetAtRunTime }) => isSetAtRunTime)) return {};
   if (config.isPolicyNamed) {

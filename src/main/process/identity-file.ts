@@ -39,10 +39,7 @@ import { VERSION } from '../version.ts';
  */
 export const DATA_FORMAT = 5;
 
-/** The format of 0.5.0. A directory keeps it until its cluster has an id, so that an unfinished upgrade can be rolled back. */
-export const UNNAMED_FORMAT = 4;
-
-/** The format of 0.4.0. It needs no conversion, because format 4 only adds to it. */
+/** The format of 0.4.0. It needs no conversion, because the later formats only add to it. */
 export const LOG_FORMAT = 3;
 
 /** The format with a consensus record for each slot (`src/migrate/online/format-2/` converts it). */
@@ -182,7 +179,7 @@ function placedBy({ members, sites }: NodeConfig): string[] {
 export function ensureIdentity(config: NodeConfig, topology: Topology | undefined, isNew = true): void {
   if (readIdentity(config) !== undefined) return;
   writeIdentity(config, {
-    format: isNew ? UNNAMED_FORMAT : SLOT_RECORDS_FORMAT,
+    format: isNew ? DATA_FORMAT : SLOT_RECORDS_FORMAT,
     nodeId: config.nodeId,
     clusterName: config.clusterName,
     engine: config.storage.engine === 'disk' ? storedDiskEngine : config.storage.engine,
@@ -240,35 +237,30 @@ export async function copyIdentity(config: NodeConfig, storage: Storage): Promis
 export function directorySealer(config: NodeConfig, storage: Storage): SealDirectory | undefined {
   if (dataFormat(config) !== SLOT_RECORDS_FORMAT) return undefined;
   const seal = async (): Promise<void> => {
-    // The cluster may have got its id since the start.
-    const identity = readIdentity(config)!;
-    const format = identity.clusterId === undefined ? UNNAMED_FORMAT : DATA_FORMAT;
-    writeIdentity(config, { ...identity, format });
+    writeIdentity(config, { ...readIdentity(config)!, format: DATA_FORMAT });
     await copyIdentity(config, storage);
   };
   return (done) => void seal().then(() => done(), done);
 }
 
-/** Makes 0.4.0 refuse a directory of its format. Call it before the node writes a row. @throws on a failed write */
+/**
+ * Makes 0.4.0 and 0.5.0 refuse a directory of their format. Call it before the node writes a row. A directory that awaits its
+ * conversion keeps its format until `directorySealer` raises that.
+ * @throws on a failed write
+ */
 export function raiseFormat(config: NodeConfig, log: Log): void {
   const identity = readIdentity(config);
-  if (identity?.format !== LOG_FORMAT) return;
-  writeIdentity(config, { ...identity, format: UNNAMED_FORMAT });
-  log.write('info', 'data-format-raised', { dataFormat: UNNAMED_FORMAT });
+  if (identity === undefined || identity.format < LOG_FORMAT || identity.format >= DATA_FORMAT) return;
+  writeIdentity(config, { ...identity, format: DATA_FORMAT });
+  log.write('info', 'data-format-raised', { dataFormat: DATA_FORMAT });
 }
 
-/**
- * Records the cluster's id, and makes 0.5.0 refuse the directory. A directory that awaits its conversion keeps its format
- * until `directorySealer` raises that. A failure is only logged, and the next start tries again.
- */
+/** Records the cluster's id. A failure is only logged, and the next start tries again. */
 export function recordClusterId(config: NodeConfig, storage: Storage, clusterId: ClusterId, log: Log): void {
   const record = async (): Promise<void> => {
     const identity = readIdentity(config);
-    if (identity === undefined || !storage.durable) return;
-    const format = identity.format === UNNAMED_FORMAT ? DATA_FORMAT : identity.format;
-    if (identity.clusterId === clusterId && identity.format === format) return;
-    writeIdentity(config, { ...identity, format, clusterId });
-    if (format !== identity.format) log.write('info', 'data-format-raised', { dataFormat: format });
+    if (identity === undefined || !storage.durable || identity.clusterId === clusterId) return;
+    writeIdentity(config, { ...identity, clusterId });
     await copyIdentity(config, storage);
   };
   record().catch((error: unknown) => log.write('warn', 'identity-not-copied', { reason: String(error) }));

@@ -119,9 +119,13 @@ export class AddressRecorder {
 
   #poll(): void {
     const node = this.#node;
-    // During another change, the announcements keep the members connected. Release 0.5.0 expects every member to confirm
-    // every epoch.
-    if (node.topology.phase !== 'steady' || node.hasOlderMember || performance.now() < this.#requestAt)
+    // During another change, the announcements keep the members connected. They also do while the cluster awaits its id, because
+    // a restarted voter cannot be confirmed until then.
+    if (
+      node.topology.phase !== 'steady' ||
+      node.cluster.id === undefined ||
+      performance.now() < this.#requestAt
+    )
       return;
     const addresses = unrecordedAmong(node.topology, this.presentAddresses);
     if (addresses.length === 0) return;

@@ -123,9 +123,9 @@ export class RingCompaction {
 
   /** Returns the condition that this node waits for, or undefined if it has no objection. */
   #obstacle(round: Round): string | undefined {
-    const { topology, links, self } = this.#context;
+    const { topology, self } = this.#context;
     const node = this.#node;
-    if (node.cluster.id === undefined || links.hasOlderMember) return 'all members are upgraded';
+    if (node.cluster.id === undefined) return 'all members are upgraded';
     const members = node.members();
     if (!members.every(({ live }) => live)) return 'all members are up';
     // The driver first replaces the replicas of members that were lost.

@@ -11,15 +11,15 @@ export interface Stranger {
 }
 
 export interface ClusterView {
-  /** Undefined before the cluster is founded, and until all members of an earlier release's cluster are upgraded. */
+  /** Undefined before the cluster is founded. The data of release 0.5.0 or earlier awaits its id until all members are up at once. */
   readonly id: ClusterId | undefined;
-  /** The protocol version that every member speaks. It gates new messages and formats. */
+  /** A protocol version that every member speaks. */
   readonly version: number;
   /** Counts the agreed changes of the state; 0 while the cluster has no id. */
   readonly revision: number;
   /** False while the node knows neither users nor policies. It then serves nobody. */
   readonly hasState: boolean;
-  /** While the cluster has no id: the members that have yet to answer, or to be upgraded. */
+  /** While the cluster has no id: the members that have yet to answer. */
   readonly waitsFor: readonly NodeId[];
   /** The peers whose latest handshake named another cluster. */
   readonly strangers: readonly Stranger[];

@@ -183,8 +183,7 @@ export class Services {
       storage,
       abandoned: this.abandoned,
       updates: this.#updates,
-      // A leader of the previous release does not know the transaction.
-      mayRemove: () => this.#mayDelete && isClockConfirmed() && !links.hasOlderMember,
+      mayRemove: () => this.#mayDelete && isClockConfirmed(),
     });
 
     this.agreement = this.#makeAgreement(base);
@@ -423,6 +422,7 @@ export class Services {
         return { epoch, revision: Math.max(revision, this.state.revision) };
       },
       isCaughtUp: () => this.topologyHandler.isCaughtUp && this.state.isCaughtUp,
+      awaitsClusterId: () => this.state.affiliation.isUnnamed,
       unansweredCount: () => this.diskLoss.unansweredCount,
       beforeVote: () => this.state.store.write(),
       positionDiffers: (link, { epoch }) => {
@@ -506,6 +506,7 @@ export class Services {
       request: (request, done) => this.topologyHandler.request(request, done),
       removalContext: () => this.#removalContext(),
       hasQuorum: (mayAnswer) => this.agreement.hasQuorum(mayAnswer),
+      awaitsClusterId: () => this.state.affiliation.isUnnamed,
       policies: () => policies.list().map(({ policy }) => policy),
       maintenanceMsLeft: () => maintenanceMsLeft(this.state.entries, context.wall()),
       usage: () => ({

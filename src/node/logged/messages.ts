@@ -64,8 +64,7 @@ export interface Attempt {
   /** The leader logs the request's result as a receipt, so that neither it nor a later leader runs the request a second time. */
   readonly hasReceipt: boolean;
   /**
-   * No other attempt of the request can have run, so the leader may answer with `unchanged` and log no receipt. An origin of 0.5.0
-   * never sets this flag, and a leader of 0.5.0 ignores it.
+   * No other attempt of the request can have run, so the leader may answer with `unchanged` and log no receipt.
    */
   readonly mayOmitReceipt: boolean;
   /** The request is addressed to the wide leader, which may borrow the partitions of other groups for it. */
@@ -78,7 +77,7 @@ export interface Attempt {
   readonly mayDefer?: boolean;
   /**
    * Set for a blocking command. While the command finds nothing, the leader parks the request instead of answering it. On the wire,
-   * these terms follow all attempts, where a node of 0.5.0 ignores them.
+   * these terms follow all attempts.
    */
   wait?: WaitTerms | undefined;
   /** Undefined at a leader that does not know a script which was named by its hash. */
@@ -140,10 +139,9 @@ export interface RequestMessage extends Answered {
  * - `script-unknown`: the attempt has not run, and the origin must retry with the sources of its scripts.
  * - `extended`: the request is still running, and the value is the number of milliseconds that the origin should add to its timeout.
  * - `position`: the value is the commit index for the local reads up to `readsUpTo`.
- * - `wrote-larger-w`: like `wrote`, but a key's W exceeds both the request's W and a majority, so the origin waits for all live
- *   members. Only a leader of 0.5.0 sends it.
+ * - `wrote-larger-w`: no leader sends it. It keeps its number for the receipts in the stored logs of 0.5.0.
  * - `parked`: a blocking command has found nothing, and waits at the leader. The value is `WaitTerms.since`. It is never logged.
- * - `wrote-with-conditions`: like `wrote`, but a key has such a larger W, or its reads bypass the log. The origin must wait for the
+ * - `wrote-with-conditions`: like `wrote`, but a key's W exceeds both the request's W and a majority, or its reads bypass the log. The origin must wait for the
  *   result's `ReplyConditions` before it replies, or such a read could miss the acknowledged write.
  * - `unchanged`: like `read`, but the log may lack the receipt that the attempt has asked for (`leader/deferred-receipts.ts`). Another
  *   leader would then execute the request again. It is never logged.

@@ -59,8 +59,7 @@ export class UnappliedWrites {
       group: replica.group.id,
       last: replica.log.entries.last,
       rows: [...replica.tail.flatMap(({ content }) => content.rows), ...undeliveredRowsOf(replica)],
-      // A node of 0.5.0 would take a flush mark for a row. While such a member is live, no transaction has both rows and a flush.
-      flushes: this.#environment.context.links.hasOlderMember ? [] : flushesWithRowsOf(replica),
+      flushes: flushesWithRowsOf(replica),
     }));
   }
 

@@ -49,7 +49,7 @@ const closed = (transport: TcpTransport): Promise<void> =>
   new Promise((resolve) => transport.close(() => resolve()));
 
 /** The refusal that an older node sends to a newer one, which recognizes it by this text. */
-const versionRefusal = 'wrong protocol version: "b" speaks 10, "a" speaks 9; run the same release on both';
+const versionRefusal = 'wrong protocol version: "b" speaks 11, "a" speaks 10; run the same release on both';
 
 /** A port that was free a moment ago. */
 async function freePort(): Promise<number> {
@@ -226,12 +226,12 @@ describe('TcpTransport', () => {
   /** Admits its own cluster. While it is empty, it defers every peer that is not. */
   class RecordingCheck implements ClusterCheck {
     introduction: Introduction | undefined;
-    readonly asked: { peer: NodeId; introduction: Introduction; version: number }[] = [];
+    readonly asked: { peer: NodeId; introduction: Introduction }[] = [];
     constructor(introduction: Introduction | undefined) {
       this.introduction = introduction;
     }
-    admit(peer: NodeId, introduction: Introduction, version: number) {
-      this.asked.push({ peer, introduction, version });
+    admit(peer: NodeId, introduction: Introduction) {
+      this.asked.push({ peer, introduction });
       const [own, theirs] = [this.introduction!, introduction];
       if (own.kind === 'empty' && theirs.kind !== 'empty') return { reason: 'not yet', isPending: true };
       if (own.kind !== 'member' || theirs.kind !== 'member' || own.clusterId === theirs.clusterId) return;
@@ -248,8 +248,8 @@ describe('TcpTransport', () => {
     const a = await endpoint('a', { members: members.slice(0, 1), clusterCheck: () => ofA });
     const b = await endpoint('b', { members, clusterCheck: () => ofB });
     await until(() => warningsOf(b.log).length > 0, 'b is refused');
-    assert.deepEqual(ofA.asked[0], { peer: 'b', introduction: ofCluster('y'), version: PROTOCOL_VERSION });
-    assert.deepEqual(ofB.asked[0], { peer: 'a', introduction: ofCluster('x'), version: PROTOCOL_VERSION });
+    assert.deepEqual(ofA.asked[0], { peer: 'b', introduction: ofCluster('y') });
+    assert.deepEqual(ofB.asked[0], { peer: 'a', introduction: ofCluster('x') });
     assert.equal(warningsOf(a.log)[0]!.fields.reason, 'wrong cluster: y, not x');
     assert.equal(warningsOf(b.log)[0]!.fields.reason, 'refused: wrong cluster: x, not y');
     assert.deepEqual([a.handler.events, b.handler.events], [[], []]);
@@ -288,16 +288,6 @@ describe('TcpTransport', () => {
         ['up a', 'down a'],
       ],
     );
-  });
-
-  it('introduces a peer of protocol 9 as unnamed, in both directions', async () => {
-    const members = [member('a', await freePort()), member('b', await freePort())];
-    const check = new RecordingCheck(ofCluster('x'));
-    const a = await endpoint('a', { members, protocolVersion: 9 });
-    const b = await endpoint('b', { members, clusterCheck: () => check });
-    await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
-    const asked = { peer: 'a', introduction: { kind: 'unnamed', actor: 0 }, version: 9 };
-    assert.deepEqual(check.asked.slice(0, 2), [asked, asked]);
   });
 
   it('dials the address that a member announces, only if it says that it has moved', async () => {
@@ -458,10 +448,10 @@ describe('TcpTransport', () => {
 
   it('falls back to the previous protocol version with an older peer, in both directions', async () => {
     const members = [member('a', await freePort()), member('b', await freePort())];
-    const a = await endpoint('a', { members, protocolVersion: 9 });
+    const a = await endpoint('a', { members, protocolVersion: 10 });
     const b = await endpoint('b', { members });
     await until(() => a.handler.count('up b') === 1 && b.handler.count('up a') === 1, 'both are up');
-    assert.deepEqual([a.handler.versions, b.handler.versions], [[9], [9]]);
+    assert.deepEqual([a.handler.versions, b.handler.versions], [[10], [10]]);
     assert.equal(b.log.lines.filter((line) => line.level !== 'debug').length, 0);
     assert.equal(a.log.find('peer-refused')?.reason, versionRefusal);
     await closed(a.transport);
@@ -471,11 +461,11 @@ describe('TcpTransport', () => {
       () => later.handler.count('up b') === 1 && b.handler.count('up a') === 2,
       'both are up again',
     );
-    assert.deepEqual([later.handler.versions, b.handler.versions], [[10], [9, 10]]);
+    assert.deepEqual([later.handler.versions, b.handler.versions], [[11], [10, 11]]);
   });
 
   it('refuses a peer before the previous release in both directions, and warns once for each', async () => {
-    const [protocolVersion, protocolVersionLeast] = [7, 6];
+    const [protocolVersion, protocolVersionLeast] = [9, 8];
     const members = [member('a', await freePort()), member('b', await freePort())];
     const times = { redialRefusedMs: 20 };
     const a = await endpoint('a', { members, protocolVersion, protocolVersionLeast, times });
@@ -485,7 +475,8 @@ describe('TcpTransport', () => {
     const warnings = () => refusals(b.log).filter(({ level }) => level === 'warn');
     await until(() => warnings().length >= 2, 'b refuses a, and is refused by it');
     assert.equal(warnings().length, 2);
-    for (const { fields } of warnings()) assert.match(String(fields.reason), /wrong protocol version: /);
+    for (const { fields } of warnings())
+      assert.match(String(fields.reason), /wrong protocol version: .* of "a" is too old .* stop all nodes/);
     assert.deepEqual([a.handler.versions, b.handler.versions], [[], []]);
   });
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
-import { EXEC_TRANSACTION } from '../../../src/commands/transactions/codec.ts';
+import { EXEC_TRANSACTION, PIPELINE_TRANSACTION } from '../../../src/commands/transactions/codec.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { OWN_REPLY_LIMITS } from '../../../src/resp/long-reply.ts';
@@ -267,18 +267,21 @@ describe('a JSON command', () => {
   });
 });
 
-it('a JSON command that a node of release 0.5.0 refuses does not fail the rest of its pipeline', () => {
-  const exec = OPERATIONS.get(EXEC_TRANSACTION)!;
-  const withoutJson: TransactionFunction = {
-    ...exec,
-    prepare(args, key) {
-      if (args.some((arg) => byteString(arg) === 'JSON.SET'))
-        throw new CodedError('unsupported', 'fail', 'this node does not know a command of the transaction');
-      return exec.prepare!(args, key);
-    },
-  };
-  const updates = new Map(OPERATIONS).set(EXEC_TRANSACTION, withoutJson);
-  const { cluster, client } = setUp({ updates, olderMembers: ['n3'], policy: 'PA/EL' });
+it('a command that the leader does not know does not fail the rest of its pipeline', () => {
+  const updates = new Map(OPERATIONS);
+  for (const name of [EXEC_TRANSACTION, PIPELINE_TRANSACTION]) {
+    const known = OPERATIONS.get(name)!;
+    const withoutJson: TransactionFunction = {
+      ...known,
+      prepare(args, key) {
+        if (args.some((arg) => byteString(arg) === 'JSON.SET'))
+          throw new CodedError('unsupported', 'fail', 'this node does not know a command of the transaction');
+        return known.prepare!(args, key);
+      },
+    };
+    updates.set(name, withoutJson);
+  }
+  const { cluster, client } = setUp({ updates, policy: 'PA/EL' });
   const answers = ['INCR {a}n', 'INCR {a}n', 'JSON.SET {a}k $ 1', 'INCR {a}n'].map((each) =>
     client.send(each),
   );

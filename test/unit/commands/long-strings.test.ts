@@ -123,12 +123,6 @@ describe('a string above the limit for one value', () => {
     assert.equal(client.askAndWait('STRLEN k'), ':50001|');
   });
 
-  it('is refused, and no string has holes, until the upgrade has finished', () => {
-    const { client } = begin({ limits: { pairBytesMax: 100_000 }, olderMembers: ['n3'] });
-    assert.match(client.askAndWait('SETRANGE k 100000 v'), /^-ERR .* all nodes upgraded/);
-    assert.match(client.askAndWait('SETRANGE k 90000 v', 'MEMORY USAGE k'), /^:9\d{4}\|$/);
-  });
-
   it('stays readable if its index has no room for another chunk', () => {
     const { client } = begin({ limits: { parts: { ...PART_LIMITS, indexBytesMax: 40_000 } } });
     let written = 0;

@@ -4,23 +4,16 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { differencesOf } from '../../../src/http/client/policy-differences.ts';
 
-function causeOf(...nodes: readonly (readonly [version: string, inForce: string])[]): string {
-  const reports = nodes.map(([version, inForce], at) => ({
+function causeOf(...nodes: readonly (readonly [inForce: string, changedAt: number])[]): string {
+  const reports = nodes.map(([inForce, changedAt], at) => ({
     node: `n${at + 1}`,
-    version,
-    known: { atRunTime: 0, changedAt: 0, fingerprint: '00', inForce },
+    known: { atRunTime: 0, changedAt, fingerprint: '00', inForce },
   }));
   return differencesOf(reports)[0]?.what ?? 'none';
 }
 
-test('policies that differ only between releases are blamed on the upgrade', () => {
-  assert.match(
-    causeOf(['0.5.0', 'aa'], ['0.6.0', 'bb'], ['0.6.0', 'bb']),
-    /releases with different defaults/,
-  );
-  assert.match(
-    causeOf(['0.5.0', 'aa'], ['0.6.0', 'bb'], ['0.6.0', 'cc']),
-    /^n3 and n2 use different policies/,
-  );
-  assert.equal(causeOf(['0.5.0', 'aa'], ['0.6.0', 'aa']), 'none');
+test('the node with the older change is named, if the reports show which it is', () => {
+  assert.match(causeOf(['aa', 1000], ['bb', 5000]), /^n1 is missing policy changes/);
+  assert.match(causeOf(['aa', 0], ['bb', 0]), /^n2 and n1 use different policies/);
+  assert.deepEqual([causeOf(['aa', 0], ['aa', 0]), causeOf()], ['none', 'none']);
 });

@@ -16,7 +16,6 @@ import {
   raiseFormat,
   recordClusterId,
   SLOT_RECORDS_FORMAT,
-  UNNAMED_FORMAT,
 } from '../../../src/main/process/identity-file.ts';
 import { checkIdentity } from '../../../src/main/process/known-topology.ts';
 import { StartError } from '../../../src/main/process/start-error.ts';
@@ -33,18 +32,19 @@ function withFormat(format: unknown): void {
   writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), format }));
 }
 
-test('a new directory has no format until its identity is written, and then one that 0.5.0 opens', () => {
+test('a new directory has no format until its identity is written', () => {
   assert.equal(dataFormat(config), undefined);
   checkIdentity(config);
   ensureIdentity(config, undefined);
-  assert.equal(dataFormat(config), UNNAMED_FORMAT);
+  assert.equal(dataFormat(config), DATA_FORMAT);
   checkIdentity(config);
 });
 
-test('the format of 0.4.0 is raised, but not one whose data is still to be converted', () => {
+test('the formats of 0.4.0 and 0.5.0 are raised, but not one whose data is still to be converted', () => {
   for (const [before, after] of [
     [SLOT_RECORDS_FORMAT, SLOT_RECORDS_FORMAT],
-    [LOG_FORMAT, UNNAMED_FORMAT],
+    [LOG_FORMAT, DATA_FORMAT],
+    [LOG_FORMAT + 1, DATA_FORMAT],
   ]) {
     withFormat(before);
     raiseFormat(config, LOG_SILENT);
@@ -52,10 +52,10 @@ test('the format of 0.4.0 is raised, but not one whose data is still to be conve
   }
 });
 
-test('the cluster id raises the format, but only after a conversion has ended', async () => {
+test('the cluster id is recorded, and leaves the format to a conversion in progress', async () => {
   const storage = new ManualStorage(true);
   for (const isConverting of [false, true]) {
-    withFormat(isConverting ? SLOT_RECORDS_FORMAT : UNNAMED_FORMAT);
+    withFormat(isConverting ? SLOT_RECORDS_FORMAT : DATA_FORMAT);
     const seal = directorySealer(config, storage);
     recordClusterId(config, storage, `id ${isConverting}`, LOG_SILENT);
     assert.equal(dataFormat(config), isConverting ? SLOT_RECORDS_FORMAT : DATA_FORMAT);

@@ -116,11 +116,9 @@ describe('the compaction of a scattered ring', () => {
     });
   }
 
-  it('waits for the last member to be upgraded', () => {
-    const cluster = new ScatteredCluster({ olderMembers: ['n5'] });
+  it("waits for the cluster's id", () => {
+    const cluster = new ScatteredCluster({ awaitedMembers: ['n5'] });
     cluster.assertUntouched(/once all members are upgraded/);
-    cluster.kill('n5');
-    cluster.olderMembers.clear();
     cluster.restart('n5');
     cluster.awaitCompact();
   });

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../../src/base/errors.ts';
+import { encodeDetourFrame } from '../../../src/wire/detour-frames.ts';
 import {
   checkFrame,
   FRAME_HEADER_BYTES,
@@ -65,7 +66,7 @@ describe('frames', () => {
     const frame = sealed((writer) => writeStored(writer, 0x01020304));
     assert.equal(FRAME_HEADER_BYTES, 23);
     assert.deepEqual([...frame.subarray(0, 4)], [0, 0, 0, 28], 'total length');
-    assert.deepEqual([...frame.subarray(8, 13)], [10, 0xab, 0xcd, 0xef, 0x01], 'version, boot id');
+    assert.deepEqual([...frame.subarray(8, 13)], [11, 0xab, 0xcd, 0xef, 0x01], 'version, boot id');
     assert.deepEqual([...frame.subarray(13, 19)], [1, 2, 3, 4, 5, 6], 'sequence number');
     assert.deepEqual([...frame.subarray(19, 23)], [10, 11, 12, 13], 'epoch');
     assert.deepEqual([...frame.subarray(23)], [7, 1, 2, 3, 4], 'type, id');
@@ -80,11 +81,18 @@ describe('frames', () => {
     const flipped = new Uint8Array(frame);
     flipped[20]! ^= 1;
     assert.throws(() => checkFrame(flipped), isCoded('corrupt'));
-    for (const version of [0, 1, 4, 6, 7, 8, 11, 255]) {
+    for (const version of [0, 1, 4, 6, 7, 8, 9, 12, 255]) {
       const writer = new ByteWriter();
       openFrame(writer, version);
       assert.throws(() => checkFrame(sealFrame(writer, 1, 1)), isCoded('protocol'), `version ${version}`);
     }
+  });
+
+  test('a frame of a detour has the version byte 9, which release 0.6.0 sends and accepts', () => {
+    const probe = { type: 'probe', source: 'a', target: 'b', number: 1, body: new Uint8Array() } as const;
+    const frame = encodeDetourFrame(probe, 1);
+    assert.equal(frame[8], 9);
+    checkFrame(frame);
   });
 
   test('a frame without messages is valid', () => {

@@ -10,7 +10,7 @@ import { ByteWriter, bytesOf } from '../../../src/base/bytes.ts';
 import { crc32 } from '../../../src/base/crc32.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { writeRules } from '../../../src/node/cluster/former-rules/format.ts';
-import { FORMER_CHANGE } from '../../../src/node/cluster/former-rules/former-rules.ts';
+import { FORMER_RULES } from '../../../src/node/cluster/former-rules/former-rules.ts';
 import {
   writeReply,
   writeUpdateCall,
@@ -24,7 +24,7 @@ import { PROTOCOL_VERSION } from '../../../src/wire/frame.ts';
 import { writeHint } from '../../../src/wire/hint-messages.ts';
 import * as messages from '../../../src/wire/messages.ts';
 
-const checksums: Readonly<Record<number, number>> = { 9: 118100114, 10: 118100114, 11: 118100114 };
+const checksums: Readonly<Record<number, number>> = { 10: 118100114, 11: 118100114 };
 
 /** Encodes one of each message that contains more than numbers. */
 function sample(): Uint8Array {
@@ -68,10 +68,11 @@ function sample(): Uint8Array {
     ttlMs: 9,
   } as const;
   const unset = { name: 'cart:', time: event.time, logical: 1, node: 'n1' };
-  messages.writeFamilyHeader(writer, FORMER_CHANGE, 9);
+  // No node sends this type any more, but the checksum covers it.
+  messages.writeFamilyHeader(writer, FORMER_RULES - 4, 9);
   writeRules(writer, [{ ...unset, policy }]);
   // A last page of rules that asks for the receiver's, and a digest.
-  messages.writeFamilyHeader(writer, FORMER_CHANGE + 4, 0);
+  messages.writeFamilyHeader(writer, FORMER_RULES, 0);
   writer.raw(Uint8Array.of(3, 0, 0, 0, 1, 0, 0, 0, 2));
   writeRules(writer, [{ ...unset, policy }, unset]);
   return writer.take();

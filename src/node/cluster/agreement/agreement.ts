@@ -14,7 +14,6 @@ import { isQuorum, type Memory, majorityOf } from '../../../paxos/quorum.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { machineOf } from '../../../ring/machines.ts';
-import { PROTOCOL_VERSION_STATE } from '../../../wire/frame.ts';
 import {
   memoryOfIndex,
   readAccept,
@@ -46,6 +45,8 @@ export interface AgreementHost {
   position(): Position;
   /** Returns true if this node has all that was chosen before its position, and knows of nothing later. */
   isCaughtUp(): boolean;
+  /** Returns true while the data of release 0.5.0 or earlier has no cluster id. */
+  awaitsClusterId(): boolean;
   /** Returns the number of members that have not answered the disk check. */
   unansweredCount(): number;
   /** Called before a vote is stored. The position must be durable no later than the vote. */
@@ -102,10 +103,10 @@ export class Agreement {
     return this.votes.votedAt(this.position);
   }
 
-  /** No decree can confirm a restarted voter before the cluster has an id. It counts as intact until then, as in release 0.5.0. */
+  /** No decree can confirm a restarted voter before the cluster has an id. It counts as intact until then. */
   get memory(): Memory {
     const { memory } = this.votes;
-    return memory === 'restarted' && this.#context.links.hasOlderMember ? 'intact' : memory;
+    return memory === 'restarted' && this.#host.awaitsClusterId() ? 'intact' : memory;
   }
 
   /** True if another proposer, here or on another node, has recently competed with this node's or come too late. */
@@ -254,10 +255,7 @@ export class Agreement {
       this.#onAnswer(self, epoch, answer, memory);
       return;
     }
-    const link = links.get(to);
-    // Release 0.5.0 would count the answer like any other.
-    if (link === undefined || (memory !== 'intact' && link.version < PROTOCOL_VERSION_STATE)) return;
-    const writer = links.writer(link);
+    const writer = links.writerTo(to);
     if (writer !== undefined) writeAnswer(writer, epoch + 1, answer, memory);
   }
 

@@ -142,9 +142,9 @@ const votesFormat = 1;
 const lostForGood = 0xffff_ffff;
 
 /**
- * u8 format · u32 the epoch plus one · u32 `lostAt` · blob acceptor · u32 revision, which release 0.5.0 omits and ignores.
+ * u8 format · u32 the epoch plus one · u32 `lostAt` · blob acceptor · u32 revision, which the records of release 0.5.0 lack.
  *
- * `lostAt` is 0 or `lostForGood`. Release 0.5.0 also stores an epoch there, and regains its vote two epochs later.
+ * `lostAt` is 0 or `lostForGood`. A record of release 0.5.0 may have an epoch there; its node regains its vote two epochs later.
  */
 function encodeVotes({ position, isLost, state }: VotesRecord): Uint8Array {
   const writer = new ByteWriter(256 + (state.vote?.value.length ?? 0));

@@ -1,5 +1,5 @@
 /**
- * The format in which releases up to 0.5.0 store and send policies, users and other metadata, and its conversion to entries of the
+ * The format in which releases up to 0.5.0 stored policies, users and other metadata, and its conversion to entries of the
  * cluster state. A node uses it until its cluster has an id (`former-rules.ts`).
  *
  * Each *rule* has a timestamp, and the later rule of a name wins. A name that begins with `+` has a register instead, which keeps

@@ -1,12 +1,10 @@
 /**
  * The policies, users and other metadata of a cluster that is being upgraded from release 0.5.0 or earlier, and has no id yet.
  *
- * The node changes none of them. It merges the rules of its peers, because a member that still runs 0.5.0 accepts changes, and
- * stores them as that release does. The cluster is founded with the rules of all members, and this module is idle from then on.
+ * The node changes none of them. It merges the rules of its peers, because a member may have missed changes before the nodes stopped, and
+ * stores them in the same format. The cluster is founded with the rules of all members, and this module is idle from then on.
  *
- *   CHANGE  rules; answered by STORED once they are durable, or by REFUSED with an error code
- *   DIGEST  8 bytes; 0.5.0 sends it every few seconds
- *   RULES   u8 flags (1 last page, 2 the sender wants the receiver's rules, 4 it has none of its own), 8 bytes of digest, rules (`format.ts`)
+ *   RULES  u8 flags (1 last page, 2 the sender wants the receiver's rules, 4 it has none of its own), 8 unused bytes, rules (`format.ts`)
  */
 
 import { ByteReader, type ByteString, ByteWriter } from '../../../base/bytes.ts';
@@ -25,17 +23,12 @@ export const formerRulesKey: ByteString = `${META_PREFIX}policies`;
 const formerSwitchKey: ByteString = `${META_PREFIX}policy-switch`;
 const documentFormat = 1;
 
-export const FORMER_CHANGE: number = FAMILY_POLICY * 10;
-const FORMER_STORED: number = FAMILY_POLICY * 10 + 1;
-const FORMER_REFUSED: number = FAMILY_POLICY * 10 + 2;
-const FORMER_DIGEST: number = FAMILY_POLICY * 10 + 3;
-const FORMER_RULES: number = FAMILY_POLICY * 10 + 4;
+export const FORMER_RULES: number = FAMILY_POLICY * 10 + 4;
 
 const lastPage = 1;
 const wantsRules = 2;
-/** Release 0.5.0 ignores this flag. */
 const awaitsRules = 4;
-const digestBytes = 8;
+const unusedBytes = 8;
 
 export interface FormerRulesContext {
   readonly links: Links;
@@ -108,47 +101,32 @@ export class FormerRules {
     ]);
   }
 
-  /** The digest is left zero, so 0.5.0 always takes its own rules to differ. */
   #send(link: Link, flags: number, rules: readonly FormerRule[]): void {
     const writer = this.#context.links.writer(link);
     if (writer === undefined) return;
     writeFamilyHeader(writer, FORMER_RULES, 0);
     writer.u8(flags);
-    writer.raw(new Uint8Array(digestBytes));
+    writer.raw(new Uint8Array(unusedBytes));
     writeRules(writer, rules);
   }
 
   /** @throws CodedError `protocol` */
-  message(link: Link, type: number, id: number, reader: ByteReader): void {
-    if (type === FORMER_CHANGE) this.#merge(readRules(reader), (error) => this.#acknowledge(link, id, error));
-    else if (type === FORMER_DIGEST) {
-      reader.skip(digestBytes);
-      if (this.phase !== 'idle') this.#send(link, lastPage | wantsRules | awaitsRules, []);
-    } else if (type === FORMER_RULES) this.#onRules(link, reader);
-    else throw new CodedError('protocol', 'none', `policy message of unknown type ${type}`);
-  }
-
-  #onRules(link: Link, reader: ByteReader): void {
+  message(link: Link, type: number, reader: ByteReader): void {
+    if (type !== FORMER_RULES)
+      throw new CodedError('protocol', 'none', `policy message of unknown type ${type}`);
     const flags = reader.u8();
-    reader.skip(digestBytes);
+    reader.skip(unusedBytes);
     const rules = readRules(reader);
     if (this.phase === 'idle') return;
     if ((flags & wantsRules) !== 0) this.#sendAll(link, 0);
-    this.#merge(rules, () => {});
+    this.#merge(rules);
     if ((flags & lastPage) === 0) return;
     this.#heard.add(link);
     if (this.phase === 'known' || (flags & awaitsRules) !== 0) return;
     this.phase = 'known';
-    this.#store(() => {});
+    this.#store();
     for (const other of this.#context.links.all()) if (other !== link) this.#sendAll(other, 0);
     this.#changed();
-  }
-
-  #acknowledge(link: Link, id: number, error: CodedError | undefined): void {
-    const writer = this.#context.links.writer(link);
-    if (writer === undefined) return;
-    writeFamilyHeader(writer, error === undefined ? FORMER_STORED : FORMER_REFUSED, id);
-    if (error !== undefined) writer.text(error.code);
   }
 
   /** Appends the policies to a message of a switch, so that both nodes have the same ones afterwards. */
@@ -158,11 +136,11 @@ export class FormerRules {
 
   /** Reverses `writePolicies`. @throws CodedError `protocol` */
   readPolicies(reader: ByteReader): void {
-    this.#merge(readRules(reader), () => {});
+    this.#merge(readRules(reader));
   }
 
-  /** Puts rules in force at once, and calls `stored` when they are durable. */
-  #merge(rules: readonly FormerRule[], stored: (error?: CodedError) => void): void {
+  /** Puts rules in force at once, and stores them. */
+  #merge(rules: readonly FormerRule[]): void {
     if (this.phase === 'idle') return;
     const news: FormerRule[] = [];
     for (const rule of rules) {
@@ -172,21 +150,17 @@ export class FormerRules {
       this.#document.set(rule.name, merged);
       news.push(merged);
     }
-    if (news.length === 0) {
-      stored();
-      return;
-    }
-    if (this.phase === 'known') this.#store(stored);
-    else stored(new CodedError('unavailable', 'none', 'this node has yet to receive the earlier rules'));
+    if (news.length === 0) return;
+    if (this.phase === 'known') this.#store();
     // The node that founds the cluster may have missed these rules, and their author may not return with them.
     for (const link of this.#context.links.all()) if (link.live) this.#send(link, 0, news);
     this.#changed();
   }
 
-  #store(stored: (error?: CodedError) => void): void {
+  #store(): void {
     const writer = new ByteWriter(1024);
     writer.u8(documentFormat);
     writeRules(writer, [...this.#document.values()]);
-    this.#context.replica.writeMetadata(formerRulesKey, withChecksum(writer.view()), { stored });
+    this.#context.replica.writeMetadata(formerRulesKey, withChecksum(writer.view()), { stored: () => {} });
   }
 }

@@ -25,13 +25,7 @@ import type { Liveness } from '../../../quorum/plan.ts';
 import { FlushMarks } from '../../../replica/flush-marks.ts';
 import { machineCountOf, machineOf } from '../../../ring/machines.ts';
 import { writeTimestampOffset } from '../../../wire/clock-messages.ts';
-import {
-  isFrameEmpty,
-  openFrame,
-  PROTOCOL_VERSION,
-  PROTOCOL_VERSION_STATE,
-  sealFrameInPlace,
-} from '../../../wire/frame.ts';
+import { isFrameEmpty, openFrame, PROTOCOL_VERSION, sealFrameInPlace } from '../../../wire/frame.ts';
 import type { OwnDelays } from '../../../wire/gossip-messages.ts';
 import { writeDelays, writeGossipHeard, writeGossipProbe } from '../../../wire/gossip-messages.ts';
 import { writeFlushedUpTo, writePingHeader, writePongHeader } from '../../../wire/messages.ts';
@@ -115,8 +109,6 @@ export class Links implements Liveness, MembershipActions {
   overflowedAt: number = Number.NEGATIVE_INFINITY;
   /** This node's topology epoch, sent in every frame. It is set shortly before the epoch is installed. */
   epoch = 0;
-  /** The protocol version that every member speaks, from the cluster state. */
-  clusterVersion: number = PROTOCOL_VERSION_STATE;
 
   constructor(options: LinksOptions, events: LinkEvents, wake: () => void) {
     const { self, members, limits, random, now } = options;
@@ -254,11 +246,6 @@ export class Links implements Liveness, MembershipActions {
 
   all(): IterableIterator<Link> {
     return this.#links.values();
-  }
-
-  /** True while a member may run the previous release. This is the only gate for the messages and formats of this one. */
-  get hasOlderMember(): boolean {
-    return this.clusterVersion < PROTOCOL_VERSION_STATE;
   }
 
   /** The least round trip to the farthest peer, in milliseconds. */

@@ -38,7 +38,7 @@ export function medianOf(samplesMs: readonly number[]): number {
 }
 
 export class PeerDelay {
-  /** What the peer said in its last reply. An earlier release says nothing. */
+  /** What the peer said in its last reply. */
   reported: OwnDelays = { storageMs: 0, busyMs: 0 };
   /** The part of a round trip that is due to the distance between two sites, in milliseconds. */
   distanceMs = 0;

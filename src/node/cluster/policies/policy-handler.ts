@@ -56,7 +56,7 @@ export class PolicyHandler implements FamilyHandler {
     const { table, announced } = policies;
     const differsFrom = (other: PolicyTable): boolean =>
       other !== table && MovingKeys.NONE.with(other, table, shape) !== MovingKeys.NONE;
-    // A change that was forced past this node, or made by release 0.5.0, has had no switch that included this node.
+    // A change that was forced past this node, or that another member's former rules have brought, has had no switch that included this node.
     const needsSwitch =
       this.#hasServed &&
       differsFrom(before) &&
@@ -141,6 +141,6 @@ export class PolicyHandler implements FamilyHandler {
   message(link: Link, type: number, id: number, reader: ByteReader): void {
     if (type === POLICY_SWITCH) this.#switch.onQuestion(link, id, reader);
     else if (type === POLICY_SWITCHED) this.#switch.onAnswer(link, id, reader);
-    else this.#state.former.message(link, type, id, reader);
+    else this.#state.former.message(link, type, reader);
   }
 }

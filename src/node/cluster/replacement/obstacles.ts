@@ -18,7 +18,8 @@ export interface Situation extends RemovalContext {
   readonly withoutRoom: readonly string[];
   /** True if the live members can choose an epoch. */
   readonly hasQuorum: boolean;
-  readonly hasOlderMember: boolean;
+  /** True while the data of release 0.5.0 or earlier has no cluster id. A member that is down may have the only copy of a user or policy. */
+  readonly awaitsClusterId: boolean;
   readonly policies: readonly Policy[];
 }
 
@@ -47,7 +48,7 @@ export function obstacleIn(
 ): ReplacementObstacle | undefined {
   const { topology, down, unreachable, withoutRoom } = situation;
   const machines = new Set(down.map(({ id }) => machineOf(id)));
-  if (situation.hasOlderMember) return { code: 'upgrade', nodes: [] };
+  if (situation.awaitsClusterId) return { code: 'upgrade', nodes: [] };
   if (areManyDown(topology, down)) return { code: 'many-down', nodes: [] };
   const running = topology.members.filter((each) => machines.has(machineOf(each.id)) && !down.includes(each));
   if (running.length > 0) return { code: 'machine-up', nodes: running.map(({ id }) => id) };

@@ -33,6 +33,8 @@ export interface ReplacerDependencies {
   removalContext(): RemovalContext;
   /** See `Agreement.hasQuorum`. */
   hasQuorum(mayAnswer: (id: NodeId) => boolean): boolean;
+  /** See `Situation.awaitsClusterId`. */
+  awaitsClusterId(): boolean;
   policies(): readonly Policy[];
   /** See `maintenanceMsLeft`. */
   maintenanceMsLeft(): number;
@@ -135,7 +137,7 @@ export class Replacer implements NodeListener {
       unreachable: others.filter((id) => !links.isLive(id)),
       withoutRoom: others.filter((id) => !hasRoom(id)),
       hasQuorum: this.#deps.hasQuorum((id) => links.isLive(id)),
-      hasOlderMember: links.hasOlderMember,
+      awaitsClusterId: this.#deps.awaitsClusterId(),
       policies: this.#deps.policies(),
     };
   }

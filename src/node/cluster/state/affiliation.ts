@@ -16,7 +16,6 @@ import type { ClusterCheck, ClusterId, Introduction, PeerRefusal } from '../../.
 import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { readMetadata } from '../../../replica/stored-bytes.ts';
-import { PROTOCOL_VERSION_STATE } from '../../../wire/frame.ts';
 import type { Stranger } from '../../api/cluster.ts';
 import type { AgreementContext } from '../agreement/dependencies.ts';
 import { identityKey } from '../identity/identity.ts';
@@ -52,7 +51,6 @@ function isFounder(entry: Uint8Array | undefined, actor: number): boolean {
 /** A peer's latest handshake. */
 interface Handshake {
   readonly introduction: Introduction;
-  readonly version: number;
   /** Monotonic milliseconds. */
   readonly at: number;
   readonly refusal: PeerRefusal | undefined;
@@ -128,18 +126,18 @@ export class Affiliation implements ClusterCheck {
     return this.isUnnamed ? { kind: 'unnamed', actor: this.#context.identity.actor } : { kind: 'empty' };
   }
 
-  admit(peer: NodeId, introduction: Introduction, version: number): PeerRefusal | undefined {
+  admit(peer: NodeId, introduction: Introduction): PeerRefusal | undefined {
     const { now, log } = this.#context;
-    const refusal = this.#refusalOf(peer, introduction, version);
+    const refusal = this.#refusalOf(peer, introduction);
     if (refusal?.isPending === false && refusal.reason !== this.#handshakes.get(peer)?.refusal?.reason)
       log.write('alarm', 'wrong-cluster', { peer, meaning: refusal.reason });
     if (this.#handshakes.size >= handshakesMax) this.#handshakes.clear();
-    this.#handshakes.set(peer, { introduction, version, at: now(), refusal });
+    this.#handshakes.set(peer, { introduction, at: now(), refusal });
     this.tick(now());
     return refusal;
   }
 
-  #refusalOf(peer: NodeId, introduction: Introduction, version: number): PeerRefusal | undefined {
+  #refusalOf(peer: NodeId, introduction: Introduction): PeerRefusal | undefined {
     const { self } = this.#context;
     const { clusterId } = this;
     const { state } = this.#store;
@@ -157,11 +155,6 @@ export class Affiliation implements ClusterCheck {
       return introduction.clusterId === clusterId
         ? undefined
         : refuse(`to cluster ${introduction.clusterId}`, useRightDirectory);
-    if (version < (state?.version ?? PROTOCOL_VERSION_STATE))
-      return refuse(
-        'runs release 0.5.0, which that cluster has left behind',
-        `Start "${peer}" with the release of the other members`,
-      );
     if (state === undefined) return pending;
     // A founder may have stopped before it learned the id. Any other directory without one is from elsewhere.
     if (isFounder(state.entries.get(FOUNDERS_ENTRY), introduction.actor)) return undefined;
@@ -173,8 +166,8 @@ export class Affiliation implements ClusterCheck {
 
   /** Call it when the cluster has got its id. A peer that was admitted before may have been replaced since the founding began. */
   checkPeersAgain(): void {
-    for (const [peer, { introduction, version, refusal }] of this.#handshakes) {
-      const late = refusal === undefined ? this.#refusalOf(peer, introduction, version) : undefined;
+    for (const [peer, { introduction, refusal }] of this.#handshakes) {
+      const late = refusal === undefined ? this.#refusalOf(peer, introduction) : undefined;
       if (late !== undefined) this.#host.disconnect(peer, late.reason);
     }
   }

@@ -1,14 +1,13 @@
 /**
  * Decides when a cluster without a state may be founded, and what its first state is.
  *
- * Every member must be connected, run this release, and report that it has no state either. One member that is down could be the only
+ * Every member must be connected, and report that it has no state either. One member that is down could be the only
  * one that knows of an existing cluster. The same rule founds a new cluster, and gives an upgraded one its id.
  */
 
 import type { ClusterId } from '../../../ports/cluster-check.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { PROTOCOL_VERSION_STATE } from '../../../wire/frame.ts';
 import type { AgreementContext } from '../agreement/dependencies.ts';
 import { FORMER_SCRIPT_PREFIX } from '../former-rules/format.ts';
 import type { FormerRules } from '../former-rules/former-rules.ts';
@@ -50,11 +49,9 @@ export class Founding {
     return this.waitsFor.length === 0;
   }
 
-  /** True if the founding waits for more than messages: a member is unreachable, or runs an earlier release. */
+  /** True if the founding waits for more than messages, because a member is unreachable. */
   get isBlocked(): boolean {
-    return [...this.#context.links.all()].some(
-      ({ live, version }) => !live || version < PROTOCOL_VERSION_STATE,
-    );
+    return [...this.#context.links.all()].some(({ live }) => !live);
   }
 
   /** Returns the entries that this node uses until there is a state. */

@@ -8,7 +8,7 @@
 import { CodedError, type ErrorCode } from '../../../base/errors.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { PROTOCOL_VERSION_STATE } from '../../../wire/frame.ts';
+import { PROTOCOL_VERSION_MIN } from '../../../wire/frame.ts';
 import type { EntryChanges } from '../../../wire/state-messages.ts';
 import type { MetadataUpdate, PolicyChange, PolicyDone } from '../../api/api.ts';
 import type { Agreement } from '../agreement/agreement.ts';
@@ -186,7 +186,7 @@ export class StateChanges {
     const decree: Decree = {
       id: drawNonce(random),
       clusterId: state?.clusterId ?? founding.clusterId(),
-      version: state?.version ?? PROTOCOL_VERSION_STATE,
+      version: state?.version ?? PROTOCOL_VERSION_MIN,
       epoch,
       revision: revision + 1,
       isComplete,

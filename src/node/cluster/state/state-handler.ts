@@ -10,7 +10,7 @@
 import type { ByteReader, ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { PROTOCOL_VERSION_STATE, PROTOCOL_VERSION_MIN } from '../../../wire/frame.ts';
+import { PROTOCOL_VERSION_MIN } from '../../../wire/frame.ts';
 import { FAMILY_STATE } from '../../../wire/messages.ts';
 import type { MetadataUpdate, PolicyDone } from '../../api/api.ts';
 import type { ClusterView, Stranger } from '../../api/cluster.ts';
@@ -121,7 +121,6 @@ export class StateHandler implements FamilyHandler, ClusterView {
     this.#changes = changes;
     if (affiliation.isUnnamed) former.load(storage, affiliation.isFormerDirectory);
     this.entries = store.state?.entries ?? founding.provisionalEntries();
-    context.links.clusterVersion = this.version;
   }
 
   // `ClusterView`.
@@ -131,10 +130,7 @@ export class StateHandler implements FamilyHandler, ClusterView {
   }
 
   get version(): number {
-    return (
-      this.store.state?.version ??
-      (this.affiliation.isUnnamed ? PROTOCOL_VERSION_MIN : PROTOCOL_VERSION_STATE)
-    );
+    return this.store.state?.version ?? PROTOCOL_VERSION_MIN;
   }
 
   get revision(): number {
@@ -280,7 +276,6 @@ export class StateHandler implements FamilyHandler, ClusterView {
 
   #putInForce(): void {
     this.entries = this.store.state?.entries ?? this.#founding.provisionalEntries();
-    this.#context.links.clusterVersion = this.version;
     this.#host.entriesChanged(this.entries);
     this.#wake();
   }

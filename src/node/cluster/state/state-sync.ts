@@ -7,7 +7,6 @@
 
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import { PROTOCOL_VERSION_STATE } from '../../../wire/frame.ts';
 import {
   type Greeting,
   readGreeting,
@@ -69,10 +68,9 @@ export class StateSync {
     return link.live ? this.#greetings.get(link) : undefined;
   }
 
-  /** Returns true if the current process of a live member has sent all that its release sends at a greeting. */
+  /** Returns true if the current process of a live member has sent all that belongs to a greeting. */
   hasHeard(link: Link): boolean {
-    const isTold =
-      link.version < PROTOCOL_VERSION_STATE || (this.#greetings.has(link) && this.#reports.has(link));
+    const isTold = this.#greetings.has(link) && this.#reports.has(link);
     return link.live && isTold && this.#deps.former.hasHeard(link);
   }
 
@@ -137,7 +135,7 @@ export class StateSync {
   }
 
   #send(link: Link, type: number, writeBody: (writer: ByteWriter) => void): void {
-    const writer = link.version < PROTOCOL_VERSION_STATE ? undefined : this.#context.links.writer(link);
+    const writer = this.#context.links.writer(link);
     if (writer !== undefined) writeStateMessage(writer, type, writeBody);
   }
 

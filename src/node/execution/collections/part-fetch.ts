@@ -74,7 +74,7 @@ export class PartFetch extends InFlightRequest {
     this.#reader = reader;
     this.#done = done;
     const { isRemote, lastTimestamp } = cached;
-    const mayListChanged = isRemote && lastTimestamp !== undefined && !lane.node.links.hasOlderMember;
+    const mayListChanged = isRemote && lastTimestamp !== undefined;
     this.#since = mayListChanged ? timestampTime(lastTimestamp) : undefined;
     this.#listed = new AcknowledgementTracker(this.#plan, 0, 0);
   }

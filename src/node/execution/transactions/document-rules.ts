@@ -4,11 +4,6 @@ import { CodedError } from '../../../base/errors.ts';
 import { isSiblingsPolicy, type Policy } from '../../../policy/policy.ts';
 import type { ExecutionLane } from '../dependencies.ts';
 
-const errorOlderMember = new CodedError(
-  'invalid',
-  'fail',
-  'a member runs an earlier release, which cannot read JSON documents; nothing was written; finish the upgrade first',
-);
 const errorSiblings = new CodedError(
   'invalid',
   'fail',
@@ -16,7 +11,6 @@ const errorSiblings = new CodedError(
 );
 
 /** @throws CodedError */
-export function checkMayStoreDocument({ node }: ExecutionLane, policy: Policy): void {
-  if (node.links.hasOlderMember) throw errorOlderMember;
+export function checkMayStoreDocument(_lane: ExecutionLane, policy: Policy): void {
   if (isSiblingsPolicy(policy)) throw errorSiblings;
 }

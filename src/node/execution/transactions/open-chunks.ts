@@ -12,23 +12,20 @@ import type { EffectRecorder } from '../effects/effect-recorder.ts';
 
 /** Implements `KeysView.chunksToChange` for a transaction that is the only writer of the key's chunks. */
 export function openChunks(
-  { node: { limits, links } }: ExecutionLane,
+  { node: { limits } }: ExecutionLane,
   view: Pick<KeysView, 'peek' | 'put' | 'chunks' | 'collection'> & { effects: EffectRecorder | undefined },
   key: ByteString,
   length: number,
   isReplaced: boolean,
 ): ChunkedString | undefined {
-  const { parts = PART_LIMITS, pairBytesMax } = limits;
-  // A node of the previous release reads no holes, and cannot restore a string above the limit for one value.
-  const isUpgraded = !links.hasOlderMember;
-  const lengthMax = isUpgraded ? CHUNKED_BYTES_MAX : pairBytesMax - key.length;
-  if (!isWorthChunking(length, parts) || length > lengthMax) return undefined;
+  const { parts = PART_LIMITS } = limits;
+  if (!isWorthChunking(length, parts) || length > CHUNKED_BYTES_MAX) return undefined;
   const current = view.peek(key);
   const kept = isReplaced ? undefined : current;
   const value = kept?.value ?? BYTES_EMPTY;
   // The changes of a collection may take half of `indexBytesMax`, and each chunk needs memory beside its bytes.
-  if (4 * (isUpgraded ? value.length : length) > (parts.indexBytesMax ?? Infinity)) return undefined;
-  if (kept?.kind === KIND_CHUNKED) return view.chunks(key).extendedTo(length, isUpgraded);
+  if (4 * value.length > (parts.indexBytesMax ?? Infinity)) return undefined;
+  if (kept?.kind === KIND_CHUNKED) return view.chunks(key).extendedTo(length);
   if (kept !== undefined && isLoadMark(kept.expireAt)) return undefined;
   // The change feed would record a delete and the whole string, although its bytes stay.
   const { effects } = view;
@@ -36,7 +33,7 @@ export function openChunks(
   try {
     if (current !== undefined) view.put(key, BODY_TOMBSTONE, false);
     const collection = view.collection(key);
-    const chunks = ChunkedString.create(collection, value, length, parts, isUpgraded);
+    const chunks = ChunkedString.create(collection, value, length, parts);
     if (kept === undefined) return chunks;
     collection.expireAt = kept.expireAt;
     effects?.chunked(key, collection, length > value.length ? length : undefined);

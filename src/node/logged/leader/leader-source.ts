@@ -66,10 +66,6 @@ export class LeaderSource implements RowSource<Job, LoggedLane> {
   }
 
   claimDatabases({ lane }: LeaderBatch, job: Job): Condition | undefined {
-    // The origin makes the same check, but may not be connected to the older member. As the leader of an owner, that member
-    // would ignore the delivered flush mark, take its partitions back, and serve the flushed keys.
-    if (job.transaction!.mayFlush && lane.node.links.hasOlderMember)
-      throw new CodedError('unsupported', 'fail', 'a node runs release 0.5.0; nothing was written');
     return this.#ownership.claim(lane, job, job.transaction!.databases);
   }
 

@@ -5,10 +5,10 @@
  */
 
 import type { CodedError } from '../../../base/errors.ts';
-import { hasUnloggedQuorumReads, quorumOf } from '../../../policy/policy.ts';
+import { quorumOf } from '../../../policy/policy.ts';
 import type { UpdateDone } from '../../api/api.ts';
 import { deadlineError, quorumError } from '../../runtime/request-errors.ts';
-import { type ControlOptions, type Environment, liveCountOf, roundTripMsOf } from '../environment.ts';
+import { type ControlOptions, roundTripMsOf } from '../environment.ts';
 import type { Group } from '../layout.ts';
 import type { OwnerQuorum, Result } from '../messages.ts';
 import type { LogProgress } from './log-progress.ts';
@@ -41,7 +41,7 @@ export function awaitWriteQuorum(
   isAtOwner: boolean,
 ): void {
   const { environment } = request.table;
-  const wait = waitOf(environment, request, result, progress, isAtOwner);
+  const wait = waitOf(request, result, progress, isAtOwner);
   if (wait === undefined) return;
   const { needed, owners, awaitsAllOwners } = wait;
   const { context } = environment;
@@ -111,13 +111,12 @@ function checkAll(checks: readonly Check[], done: (error: CodedError | undefined
 
 /** Returns undefined if the commit is enough. */
 function waitOf(
-  { layout }: Environment,
   { lane, operation: { policy }, group }: LogRequest,
   { status, conditions }: Result,
   progress: LogProgress,
   isAtOwner: boolean,
 ): Wait | undefined {
-  const { members, quorum } = group!;
+  const { members } = group!;
   // With R+W≤N, reads use the owners' rows without asking a leader, so a write at the wide leader waits briefly for its deliveries.
   // Such a read may miss an acknowledged write anyway, so a late delivery is no error.
   const awaitsAllOwners = !isAtOwner && policy.r + policy.w <= lane.n;
@@ -125,17 +124,7 @@ function waitOf(
     const [w, owners] = conditions!;
     return { needed: quorumOf(w, members.length), owners, awaitsAllOwners };
   }
-  const w =
-    status === 'wrote-larger-w'
-      ? Math.max(policy.w + 1, quorum + 1, liveCountOf(lane.node, group!))
-      : policy.w;
-  const needed = quorumOf(w, members.length);
-  if (hasUnloggedQuorumReads(policy, lane.n)) {
-    // A leader of 0.5.0 can omit the `ReplyConditions`, so the origin does not know whose keys a script has written. Unless the
-    // write ran at its owner, the origin waits for the deliveries to every group. A quorum read could otherwise miss the write.
-    const owners = isAtOwner ? [] : Array.from(layout.groups.keys(), (id): OwnerQuorum => [id, 1, 1]);
-    return { needed, owners, awaitsAllOwners };
-  }
+  const needed = quorumOf(policy.w, members.length);
   if (needed <= progress.acknowledgements && !awaitsAllOwners) return undefined;
   return { needed, owners: undefined, awaitsAllOwners };
 }

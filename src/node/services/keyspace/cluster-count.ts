@@ -96,11 +96,7 @@ export class ClusterCount extends InFlightRequest {
       if (group !== undefined && group.candidates.length > 1)
         needs.set(group, { group, quorum: Math.min(quorum, group.quorum) });
     // Without a live quorum, `#ask` fails at once.
-    if (
-      needs.size === 0 ||
-      lane.node.links.hasOlderMember ||
-      pieces.some(({ live, quorum }) => live.length < quorum)
-    ) {
+    if (needs.size === 0 || pieces.some(({ live, quorum }) => live.length < quorum)) {
       this.#ask();
       return;
     }

@@ -197,8 +197,7 @@ export class RunScan extends InFlightRequest {
     const { plans, groups, n } = this.#lane;
     const { links } = this.#lane.node;
     const group = groups.layout.ownerOf(plans.of(slot));
-    if (group === undefined || links.hasOlderMember || !isLinearizablePolicy(this.#scope.policy, n))
-      return undefined;
+    if (group === undefined || !isLinearizablePolicy(this.#scope.policy, n)) return undefined;
     const live = group.candidates.filter((id) => links.isLive(id));
     const intact = live.filter((id) => groups.directory.inabilityOf(id, group) !== 'lost-data');
     return live.length >= this.#r && intact.length < this.#r ? group : undefined;
@@ -297,11 +296,10 @@ export class RunScan extends InFlightRequest {
     }
     const writer = lane.node.links.writerTo(peer);
     const timeoutMs = this.deadline - lane.node.now();
-    const wall = lane.node.links.hasOlderMember ? undefined : lockedAt;
     const takesDatabase = (lane.node.links.get(peer)?.version ?? 0) >= PROTOCOL_VERSION_DATABASE_SCAN;
     const only = takesDatabase ? database : undefined;
     if (writer === undefined) this.peerLost(peer);
-    else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count, wall, only);
+    else writeScan(writer, this.id, timeoutMs, this.#cursor, this.#slotEnd, this.#count, lockedAt, only);
   }
 
   override scanReply(peer: NodeId, cursorNext: number, rows: readonly ScanRow[]): void {

@@ -16,7 +16,6 @@ import {
   SCRIPT_ANSWER,
   SCRIPT_ASK,
   SCRIPT_INVENTORY,
-  SCRIPT_SOURCE,
   SCRIPT_STORE,
   SCRIPT_STORED,
   writeScriptAnswer,
@@ -34,7 +33,7 @@ import { ScriptStore, type ScriptStoreContext } from './script-store.ts';
 
 /** The cluster metadata entry that SCRIPT FLUSH writes. Its value, the flush mark, differs for each flush. */
 export const SCRIPT_FLUSH_ENTRY: ByteString = 'script-flush';
-/** Release 0.5.0 keeps each script in a cluster metadata entry, whose name is this prefix and the SHA-1. */
+/** The data of release 0.5.0 has each script in a cluster metadata entry, whose name is this prefix and the SHA-1. */
 const scriptEntryPrefix: ByteString = 'script ';
 
 const noSource = new Uint8Array(0);
@@ -148,9 +147,7 @@ export class ScriptHandler implements FamilyHandler, ScriptsApi {
     } else if (type === SCRIPT_STORE) this.#replication.onStore(link, id, reader);
     else if (type === SCRIPT_STORED) this.#replication.onStored(link, id);
     else if (type === SCRIPT_INVENTORY) this.#replication.onInventory(link, reader);
-    else if (type === SCRIPT_SOURCE) {
-      this.#cache.load({ sha: reader.text(), source: reader.blob() });
-    } else throw new CodedError('protocol', 'none', `script message of unknown type ${type}`);
+    else throw new CodedError('protocol', 'none', `script message of unknown type ${type}`);
   }
 
   #answer(link: Link, id: number, sha: string): void {

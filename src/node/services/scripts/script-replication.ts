@@ -12,9 +12,7 @@ import type { Script } from '../../../ports/scripts.ts';
 import {
   readScriptBatch,
   readScriptInventory,
-  SCRIPT_REPLICATION_VERSION,
   writeScriptInventory,
-  writeScriptSource,
   writeScriptStore,
   writeScriptStored,
 } from '../../../wire/script-messages.ts';
@@ -75,11 +73,8 @@ export class ScriptReplication {
     for (const link of links.all()) {
       const writer = link.live ? links.writer(link) : undefined;
       if (writer === undefined) continue;
-      if (link.version < SCRIPT_REPLICATION_VERSION) writeScriptSource(writer, script.sha, script.source);
-      else {
-        writeScriptStore(writer, id, { flushMark: this.#store.flushMark, scripts: [script] });
-        asked.push(link);
-      }
+      writeScriptStore(writer, id, { flushMark: this.#store.flushMark, scripts: [script] });
+      asked.push(link);
     }
     return asked;
   }
@@ -133,8 +128,7 @@ export class ScriptReplication {
   }
 
   #sendInventory(link: Link, isReply: boolean): void {
-    const writer =
-      link.version >= SCRIPT_REPLICATION_VERSION ? this.#context.links.oneWayWriter(link) : undefined;
+    const writer = this.#context.links.oneWayWriter(link);
     if (writer === undefined) return;
     const shas = this.#store.all().map(({ sha }) => sha);
     writeScriptInventory(writer, { flushMark: this.#store.flushMark, shas, isReply });

@@ -5,7 +5,6 @@ import { describe, test } from 'node:test';
 import { withChecksum } from '../../../../src/base/checksummed-record.ts';
 import { IDENTITY_BYTES, identityKey } from '../../../../src/node/cluster/identity/identity.ts';
 import { affiliationKey, stateKey } from '../../../../src/node/cluster/state/state-store.ts';
-import { PROTOCOL_VERSION } from '../../../../src/wire/frame.ts';
 import { entryAt, imageOf, replaceDisk, setEntries } from '../../../support/cluster-state.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { advanceUntil, holdAll, outcomeOf } from '../../../support/pumped-faults.ts';
@@ -80,7 +79,7 @@ describe('founding', () => {
     holdAll(cluster);
     for (const id of cluster.ids) {
       restartWith(cluster, id);
-      cluster.node(id).clusterCheck.admit('n4', { kind: 'member', clusterId }, PROTOCOL_VERSION);
+      cluster.node(id).clusterCheck.admit('n4', { kind: 'member', clusterId });
     }
     cluster.releaseAll();
     cluster.advance(5000, 50);

@@ -37,10 +37,8 @@ test('a new cluster with equal weights stays in its first epoch', () => {
 });
 
 test('an upgraded cluster keeps its table until the operator asks', () => {
-  const cluster = new PumpedCluster({ ...weighted, olderMembers: ['n4'] });
+  const cluster = new PumpedCluster({ ...weighted, awaitedMembers: ['n4'] });
   cluster.advance(3000, 50);
-  cluster.kill('n4');
-  cluster.olderMembers.clear();
   cluster.restart('n4');
   cluster.advance(8000, 50);
   assert.equal(cluster.node('n1').cluster.hasState, true);

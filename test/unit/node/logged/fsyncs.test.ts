@@ -2,11 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { ByteReader, ByteWriter } from '../../../../src/base/bytes.ts';
-import { readMessage, writeMessage } from '../../../../src/log/codec.ts';
-import { type Append, type Entry, POSITION_NONE } from '../../../../src/log/messages.ts';
 import { Executor } from '../../../../src/node/logged/leader/executor.ts';
-import { decodeEntry } from '../../../../src/node/logged/replica/entry.ts';
 import type { NodeId } from '../../../../src/ports/transport.ts';
 import { GRAY_FAULTS, GrayCluster } from '../../../support/gray-cluster.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
@@ -229,20 +225,4 @@ describe('under many writes', () => {
     fixture.load(600, () => fixture.write(followers[0]!));
     assert.equal(leaderOf(cluster, key), leader);
   });
-});
-
-it('a follower stores at once what a leader of 0.5.0 sends', () => {
-  const awaitedOf = (isUrgent: boolean) => {
-    const positions = { previous: POSITION_NONE, commit: 0, stable: 0, common: 0 };
-    const message: Append<Entry> = {
-      ...{ type: 'append', ballot: 64, round: 1, entries: [], checkpoint: undefined },
-      ...{ ...positions, isUrgent, awaited: 'nothing' },
-    };
-    const writer = new ByteWriter();
-    writeMessage(writer, message);
-    // That release ends the message one byte earlier.
-    const read = readMessage(new ByteReader(writer.view().subarray(0, -1)), decodeEntry);
-    return read?.type === 'append' ? read.awaited : undefined;
-  };
-  assert.deepEqual([awaitedOf(false), awaitedOf(true)], ['entries', 'rows']);
 });

@@ -233,7 +233,7 @@ describe('a write that changes nothing', () => {
     cluster.finish();
   });
 
-  it('is logged if its origin or its leader runs 0.5.0, which lacks the flag', (t) => {
+  it('is logged if its origin does not allow the leader to omit the receipt', (t) => {
     const { cluster, client, lastIndex } = begin();
     const { messenger } = cluster.node('n3').groups.environment;
     const sendRequests = messenger.sendRequests.bind(messenger);
