@@ -1,6 +1,6 @@
 /**
  * A link: this node's state for one peer, such as whether the connection is open and when the peer was last
- * heard. It is maintained by `links.ts`.
+ * heard. It is maintained by `links.ts` and its parts.
  *
  * When a member is removed, existing references keep its link, which never becomes live again. A member that
  * rejoins gets a new link.

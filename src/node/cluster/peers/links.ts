@@ -1,15 +1,9 @@
 /**
- * The links to all peers: liveness, heartbeats and outgoing frames.
+ * The links to all peers. This file keeps one for each member, answers questions about them, and passes the node's inputs to its parts:
  *
- * A member is *live* if the outgoing connection to it is open, it has been heard since then, and membership
- * (`src/membership`) has no reason to avoid it. Each side opens its own connection, so a peer that has not
- * been heard might receive a request and be unable to reply.
- *
- * A connection may be a detour through another node (`detours.ts`), and a live member may be slow (`slow-members.ts`).
- *
- * The messages of an event-loop iteration are collected into one frame per peer, which is sealed and passed to
- * the transport when the iteration ends. A frame that holds only deferred messages waits for a later
- * iteration. Liveness only routes requests; it never changes replica sets.
+ * - `outgoing-frames.ts` collects the messages of an iteration into frames.
+ * - `probes.ts` sends pings, and `clock-majority.ts` and `slow-members.ts` judge the replies.
+ * - `link-liveness.ts` decides which members are live. A connection may be a detour through another node (`detours.ts`).
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -22,33 +16,20 @@ import type { Log } from '../../../ports/log.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId, Transport } from '../../../ports/transport.ts';
 import type { Liveness } from '../../../quorum/plan.ts';
-import { FlushMarks } from '../../../replica/flush-marks.ts';
+import type { FlushMarks } from '../../../replica/flush-marks.ts';
 import { machineCountOf, machineOf } from '../../../ring/machines.ts';
-import { writeTimestampOffset } from '../../../wire/clock-messages.ts';
-import { isFrameEmpty, openFrame, PROTOCOL_VERSION, sealFrameInPlace } from '../../../wire/frame.ts';
+import { PROTOCOL_VERSION } from '../../../wire/frame.ts';
 import type { OwnDelays } from '../../../wire/gossip-messages.ts';
-import { writeDelays, writeGossipHeard, writeGossipProbe } from '../../../wire/gossip-messages.ts';
-import { writeFlushedUpTo, writePingHeader, writePongHeader } from '../../../wire/messages.ts';
 import type { Member, NodeLimits } from '../../api/options.ts';
 import { ClockMajority } from './clock-majority.ts';
 import type { Detours } from './detours.ts';
 import { Link, NO_NUMBER } from './link.ts';
+import { LinkLiveness } from './link-liveness.ts';
+import { OutgoingFrames } from './outgoing-frames.ts';
+import { Probes } from './probes.ts';
 import { SlowMembers } from './slow-members.ts';
 
 export type { Link } from './link.ts';
-
-/** A frame larger than this is sent before the iteration ends. */
-const frameBytesFull = 1024 * 1024;
-/** The same limit within a transaction. It leaves room for the largest row below the maximum frame size. */
-const atomicFrameBytesFull = 48 * 1024 * 1024;
-/** The largest buffer that a link keeps after the transport has queued it. */
-const lentBytesMax = 20 * 1024 * 1024;
-
-/** If a peer was heard within this time, in ms, this node is likely to send it an urgent message before the next tick. */
-const activeMs = 3;
-
-/** The messages per heartbeat interval from which a link gets a ping in each interval. On a quieter link, pings would be much of the traffic. */
-const busyLinkMessagesMin = 16;
 
 /** A longer measured round trip between sites is taken for congestion, and extends no timeout further. */
 export const INTER_SITE_ROUND_TRIP_MS_MAX = 400;
@@ -76,7 +57,7 @@ export interface LinksOptions {
   readonly now: number;
 }
 
-export class Links implements Liveness, MembershipActions {
+export class Links implements Liveness {
   readonly slow: SlowMembers;
   #self: Member;
   #links: Map<NodeId, Link> = new Map();
@@ -85,51 +66,72 @@ export class Links implements Liveness, MembershipActions {
   readonly #membership: Membership;
   readonly #transport: LinkTransport;
   readonly #limits: NodeLimits;
-  readonly #log: Log;
   readonly #events: LinkEvents;
-  readonly #wake: () => void;
+  readonly #frames: OutgoingFrames;
+  readonly #probes: Probes;
+  readonly #liveness: LinkLiveness;
   readonly #majority: ClockMajority;
   /** One member of each other machine, because a machine has one clock. */
   #clockPeers: readonly Link[] = [];
-  readonly #offset: TimestampOffset;
-  #dirty: Link[] = [];
-  #pingSequence = 0;
   /** The highest frame number sent to any removed member in this run. */
   #frameSequenceDropped = 0;
   #tickedAt = 0;
-  /** When `Link.recentMessages` is next reset. */
-  #intervalEndsAt = 0;
-  /** Values as of the last tick, for use in a PING. */
+  /** The monotonic time of the latest input that can make membership act. */
   #now: number;
-  #wall = 0;
-  #flushes: FlushMarks = new FlushMarks();
-  framesSent = 0;
-  messagesSent = 0;
-  /** When a send queue was last full, in monotonic milliseconds. */
-  overflowedAt: number = Number.NEGATIVE_INFINITY;
-  /** This node's topology epoch, sent in every frame. It is set shortly before the epoch is installed. */
-  epoch = 0;
 
   constructor(options: LinksOptions, events: LinkEvents, wake: () => void) {
-    const { self, members, limits, random, now } = options;
+    const { self, members, transport, limits, random, log, offset, now } = options;
     this.#self = self;
-    this.#transport = options.transport;
+    this.#transport = transport;
     this.#limits = limits;
-    this.#log = options.log;
-    this.#offset = options.offset;
     this.#events = events;
-    this.#wake = wake;
     this.#now = now;
     const times = membershipTimes(limits.heartbeatIntervalMs, limits.silenceMaxMs);
     const ids = members.map((member) => member.id);
-    this.#membership = new Membership({ self: self.id, members: ids, times, random }, this, now);
-    this.#majority = new ClockMajority(limits, options.log);
-    this.slow = new SlowMembers(
+    const membership = new Membership(
+      { self: self.id, members: ids, times, random },
+      this.#actions(log),
+      now,
+    );
+    const frames = new OutgoingFrames(transport, () => this.#now, wake);
+    const slow = new SlowMembers(
       { self: self.id, links: () => this.#links, own: options.ownDelays },
       limits,
-      options.log,
+      log,
     );
+    this.#membership = membership;
+    this.#frames = frames;
+    this.slow = slow;
+    this.#majority = new ClockMajority(limits, log);
+    this.#probes = new Probes({ frames, membership, slow, transport, limits, offset });
+    const changed = (link: Link): void => events.livenessChanged(link);
+    this.#liveness = new LinkLiveness({ membership, transport, limits, log, changed });
     this.#rebuildLinks(members);
+  }
+
+  #actions(log: Log): MembershipActions {
+    return {
+      ping: (peer) => this.#ping(peer),
+      pingRequest: (via, target) => {
+        const link = this.#byNumber[via];
+        if (link !== undefined) this.#probes.requestPing(link, this.#byNumber[target]!);
+      },
+      confirm: (requester, target) => {
+        const link = this.#byNumber[requester];
+        if (link !== undefined) this.#probes.confirm(link, this.#byNumber[target]!);
+      },
+      changed: (peer) => {
+        const link = this.#byNumber[peer]!;
+        this.#liveness.verdictChanged(link, this.view(link, this.#now), this.#now);
+      },
+      // Expected after a long pause, a network partition or a lost disk. It matters only if it recurs constantly.
+      refuted: () => log.write('info', 'gossip-refuted', { incarnation: this.incarnation }),
+    };
+  }
+
+  #ping(peer: number): void {
+    const link = this.#byNumber[peer];
+    if (link !== undefined) this.#probes.ping(link, this.#now);
   }
 
   /**
@@ -145,7 +147,7 @@ export class Links implements Liveness, MembershipActions {
     const ids = members.map(({ id }) => id);
     // Ping removed members with the new epoch, since they keep serving until they know that this node has
     // adopted it.
-    for (const [id, { up, number }] of before) if (up && !ids.includes(id)) this.ping(number);
+    for (const [id, { up, number }] of before) if (up && !ids.includes(id)) this.#ping(number);
     this.#membership.setMembers(self === undefined ? [...ids, this.#self.id] : ids, now);
     this.#rebuildLinks(members);
     for (const link of this.#links.values()) if (!before.has(link.member.id)) link.isNewMember = true;
@@ -178,7 +180,7 @@ export class Links implements Liveness, MembershipActions {
   }
 
   #drop(link: Link): void {
-    if (link.writer.length > 0) this.#send(link);
+    if (link.writer.length > 0) this.#frames.send(link);
     // The member may rejoin without a restart, and still remember the number of this node's last frame. Its new link
     // must continue above that number, or the member would drop the frames as duplicates.
     this.#frameSequenceDropped = Math.max(this.#frameSequenceDropped, link.frameSequence);
@@ -220,7 +222,7 @@ export class Links implements Liveness, MembershipActions {
    * cycle.
    */
   announce(): void {
-    for (const link of this.#links.values()) if (link.up) this.ping(link.number);
+    for (const link of this.#links.values()) if (link.up) this.#ping(link.number);
   }
 
   /** Returns membership's view of a peer. */
@@ -335,95 +337,54 @@ export class Links implements Liveness, MembershipActions {
   writer(link: Link, staysWithPrevious = false): ByteWriter | undefined {
     link.awaitsReply = true;
     link.recentMessages++;
-    return this.#writer(link, false, staysWithPrevious);
+    return this.#frames.writer(link, false, staysWithPrevious);
   }
 
   /** Like `writer`, for a message without a reply. Silence after it causes no ping. */
   oneWayWriter(link: Link): ByteWriter | undefined {
     link.recentMessages++;
-    return this.#writer(link);
+    return this.#frames.writer(link);
   }
 
   /** Like `writer`, for a message that is not urgent. It is sent with the next urgent message, or within two ticks. */
   deferredWriter(link: Link): ByteWriter | undefined {
-    return this.#writer(link, true);
-  }
-
-  /** Like `writer`, for messages that need no reply or have their own timeout. */
-  #writer(link: Link, isDeferred = false, staysWithPrevious = false): ByteWriter | undefined {
-    if (!link.up) return undefined;
-    const writer = link.writer;
-    const isNew = writer.length === 0;
-    if (isNew) link.isDeferred = isDeferred;
-    if (!isDeferred && (isNew || link.isDeferred)) this.#scheduleSend(link);
-    if (isNew) {
-      if (link.lentBuffer !== undefined && this.#transport.isDrained?.(link.member.id)) {
-        writer.bytes = link.lentBuffer;
-        link.lentBuffer = undefined;
-      }
-      openFrame(writer, link.version);
-    } else if (writer.length > (staysWithPrevious ? atomicFrameBytesFull : frameBytesFull)) {
-      this.#send(link);
-      // A full send queue resets the connection, possibly synchronously.
-      if (!link.up) return undefined;
-      // `#send` may have called handlers synchronously, and one of them may have written a message to this peer. The
-      // next frame is then open already, and must not be opened a second time.
-      if (writer.length === 0) openFrame(writer, link.version);
-    }
-    this.messagesSent++;
-    return writer;
-  }
-
-  /** Schedules a peer's frame for the end of this iteration. */
-  #scheduleSend(link: Link): void {
-    link.isDeferred = link.hasSkippedTick = false;
-    this.#dirty.push(link);
-    this.#wake();
+    return this.#frames.writer(link, true);
   }
 
   /** Sends the frames of this iteration. */
   flush(): void {
-    if (this.#dirty.length === 0) return;
-    const dirty = this.#dirty;
-    this.#dirty = [];
-    for (const link of dirty) if (link.writer.length > 0) this.#send(link);
+    this.#frames.flush();
   }
 
-  #send(link: Link): void {
-    if (!link.up || isFrameEmpty(link.writer)) {
-      link.writer.length = 0;
-      return;
-    }
-    this.framesSent++;
-    const { id } = link.member;
-    const frame = sealFrameInPlace(link.writer, this.bootId, ++link.frameSequence, this.epoch);
-    const sent = this.#transport.send(id, frame);
-    // Frames are a busy node's largest source of garbage, so the buffer is reused when the transport no
-    // longer needs it.
-    if (this.#transport.isDrained?.(id)) link.writer.clear();
-    else {
-      // Fresh memory costs several times a copy, and its allocation triggers major collections.
-      const { bytes } = link.writer;
-      if (bytes.length > frameBytesFull && bytes.length <= lentBytesMax) link.lentBuffer = bytes;
-      link.writer.take();
-    }
-    // The queue is full or the connection is closed. The frame is lost, so reconnect.
-    if (sent) return;
-    this.overflowedAt = this.#now;
-    this.#transport.reset(id, 'send queue full');
+  /** See `OutgoingFrames.epoch`. */
+  set epoch(epoch: number) {
+    this.#frames.epoch = epoch;
   }
+
+  get framesSent(): number {
+    return this.#frames.framesSent;
+  }
+
+  get messagesSent(): number {
+    return this.#frames.messagesSent;
+  }
+
+  /** See `OutgoingFrames.overflowedAt`. */
+  get overflowedAt(): number {
+    return this.#frames.overflowedAt;
+  }
+
+  // Connections.
 
   /** @param version the connection's protocol version. */
   peerUp(id: NodeId, now: number, version: number = PROTOCOL_VERSION): void {
     const link = this.#links.get(id);
     if (link === undefined || link.up) return;
-    link.up = true;
     link.version = version;
-    link.heardAt = now;
-    link.resetAt = now;
+    this.#liveness.opened(link, now);
     link.delay.distanceMs = this.#distanceMsOf(link);
     // Before anything else, so that the peer checks and issues timestamps as we do.
-    this.#sendOffset(link);
+    this.#probes.sendOffset(link);
     this.#membership.answered(link.number, now);
     this.#now = now;
     this.#membership.connected(link.number, now);
@@ -436,26 +397,19 @@ export class Links implements Liveness, MembershipActions {
     this.#membership.disconnected(link.number, now);
   }
 
-  /**
-   * Restarts the timeout of `#reconnectIfStalled`, so that a new path is not reset for the silence of the previous one.
-   */
+  /** Restarts the timeout for a stalled connection, so that a new path is not reset for the silence of the previous one. */
   pathChanged(id: NodeId, now: number): void {
     const link = this.#links.get(id);
     if (link !== undefined) link.resetAt = now;
   }
 
   #closed(link: Link, reason: string): void {
-    link.up = false;
-    link.answers = false;
-    link.writer.length = 0;
-    link.isDeferred = false;
+    this.#frames.discard(link);
     if (link.withheld !== undefined) link.withheld = [];
     link.generation++;
-    // Replies are dropped from now on. The gap in frame numbers tells the peer.
-    link.frameSequence++;
     link.clock.connectionLost();
     link.delay.clear();
-    this.#setLive(link, false, reason);
+    this.#liveness.closed(link, reason);
   }
 
   /** Handles a peer's restart. Replies to earlier pings prove nothing about its new run. */
@@ -466,87 +420,20 @@ export class Links implements Liveness, MembershipActions {
 
   /** Records that a frame arrived from the peer. */
   frameReceived(link: Link, now: number): void {
-    link.heardAt = now;
-    link.awaitsReply = false;
-    this.#membership.heard(link.number, now);
-    if (!link.up || link.answers) return;
-    link.answers = true;
-    this.#setLive(link, !this.#membership.isAvoided(link.number), 'connected');
-  }
-
-  // Actions requested by membership.
-
-  ping(peer: number): void {
-    const link = this.#byNumber[peer];
-    if (link === undefined) return;
-    this.#sendOffset(link);
-    const writer = this.#writer(link);
-    if (writer === undefined) return;
-    this.#pingSequence = (this.#pingSequence + 1) >>> 0;
-    link.pingSequence = this.#pingSequence;
-    link.pingFrameSequence = link.frameSequence + 1;
-    link.clock.pingSent(this.#pingSequence, this.#now);
-    link.delay.pingSent(this.#pingSequence, this.#now, 0.75 * this.#limits.heartbeatIntervalMs);
-    const { least } = this.#flushes;
-    const at = writePingHeader(writer, this.#pingSequence, this.#wall, least);
-    this.#writeGossip(writer, link);
-    writer.blobEnd(at);
-    this.writeFlushes(writer);
-  }
-
-  /** Sends the timestamp offset to all members after it rose. */
-  announceOffset(): void {
-    for (const link of this.#links.values()) this.#sendOffset(link);
-  }
-
-  #sendOffset(link: Link): void {
-    if (this.#offset.ms === 0) return;
-    const writer = this.#writer(link);
-    if (writer !== undefined) writeTimestampOffset(writer, this.#offset);
-  }
-
-  /** Writes the per-database flush marks that are later than the mark for all databases. */
-  writeFlushes(writer: ByteWriter): void {
-    for (const { database, timestamp } of this.#flushes.above)
-      writeFlushedUpTo(writer, 0, timestamp, database);
-  }
-
-  #writeGossip(writer: ByteWriter, link: Link): void {
-    this.#membership.writeGossip(writer, link.number);
-  }
-
-  pingRequest(via: number, target: number): void {
-    const link = this.#byNumber[via];
-    const writer = link === undefined ? undefined : this.#writer(link);
-    if (writer !== undefined) writeGossipProbe(writer, this.#byNumber[target]!.member.id);
-  }
-
-  confirm(requester: number, target: number): void {
-    const link = this.#byNumber[requester];
-    const writer = link === undefined ? undefined : this.#writer(link);
-    if (writer !== undefined) writeGossipHeard(writer, this.#byNumber[target]!.member.id);
-  }
-
-  changed(peer: number): void {
-    const link = this.#byNumber[peer]!;
-    const { status, avoided, phi, incarnation } = this.view(link, this.#now);
-    if (status !== link.status) {
-      const fields = { peer: link.member.id, phi: Math.round(phi * 10) / 10, incarnation };
-      this.#log.write(status === 'down' ? 'warn' : 'info', `member-${status}`, fields);
-      link.status = status;
-    }
-    const silence = Math.round(this.#now - link.heardAt);
-    const reason = status === 'left' ? 'it announced its shutdown' : `no answer, silent for ${silence} ms`;
-    this.#setLive(link, link.answers && !avoided, avoided ? reason : 'responding again');
-  }
-
-  refuted(): void {
-    // Expected after a long pause, a network partition or a lost disk. It matters only if it recurs
-    // constantly.
-    this.#log.write('info', 'gossip-refuted', { incarnation: this.incarnation });
+    this.#liveness.heard(link, now);
   }
 
   // Indirect probes and heartbeats.
+
+  /** Sends the timestamp offset to all members after it rose. */
+  announceOffset(): void {
+    for (const link of this.#links.values()) this.#probes.sendOffset(link);
+  }
+
+  /** See `Probes.writeFlushes`. */
+  writeFlushes(writer: ByteWriter): void {
+    this.#probes.writeFlushes(writer);
+  }
 
   /** `target` is undefined for an unknown member or this node. */
   probeRequested(link: Link, target: Link | undefined, now: number): void {
@@ -565,22 +452,7 @@ export class Links implements Liveness, MembershipActions {
     // The previous message may have installed an epoch that removed this peer.
     if (link.number === NO_NUMBER) return;
     this.#membership.readGossip(gossip, link.number, now);
-    const writer = this.#writer(link);
-    if (writer === undefined) return;
-    writeDelays(writer, this.slow.own);
-    const at = writePongHeader(writer, sequence, wall);
-    this.#writeGossip(writer, link);
-    writer.blobEnd(at);
-  }
-
-  #setLive(link: Link, live: boolean, reason: string): void {
-    if (link.live === live) return;
-    link.live = live;
-    this.#log.write(live ? 'info' : 'warn', live ? 'peer-live' : 'peer-lost', {
-      peer: link.member.id,
-      reason,
-    });
-    this.#events.livenessChanged(link);
+    this.#probes.answerPing(link, sequence, wall);
   }
 
   /**
@@ -645,73 +517,20 @@ export class Links implements Liveness, MembershipActions {
 
   /** Runs heartbeats and failure detection. Pings carry `wall` for the peers' clock checks. */
   tick(now: number, wall: number, flushes: FlushMarks): void {
-    // After a local pause, the peers' frames are still unread, so the pause does not count as their silence.
     const pauseMs = now - this.#tickedAt;
     const localPauseMs = this.#tickedAt > 0 && pauseMs > this.#limits.silenceMaxMs / 2 ? pauseMs : 0;
     this.#tickedAt = now;
     this.#now = now;
-    this.#wall = wall;
-    this.#flushes = flushes;
+    this.#probes.wall = wall;
+    this.#probes.flushes = flushes;
     this.isClockSkewed(now, wall);
     for (const link of this.#links.values()) {
       if (!link.up) continue;
-      if (link.isDeferred) {
-        if (link.hasSkippedTick || now - link.heardAt >= activeMs) this.#scheduleSend(link);
-        else link.hasSkippedTick = true;
-      }
-      if (localPauseMs > 0) link.heardAt = Math.min(now, link.heardAt + localPauseMs);
-      if (link.awaitsReply) {
-        link.awaitsReply = false;
-        this.#membership.expectReply(link.number, now);
-      }
-      // A peer that announced its shutdown still replies to earlier requests.
-      if (!link.live && link.status !== 'left') this.#reconnectIfStalled(link, now);
+      this.#frames.tick(link, now);
+      this.#liveness.tick(link, now, localPauseMs);
     }
     this.#membership.tick(now);
-    const isNewInterval = now >= this.#intervalEndsAt;
-    if (isNewInterval) this.#intervalEndsAt = now + this.#limits.heartbeatIntervalMs;
-    for (const link of this.#links.values()) if (link.up) this.#measure(link, now, pauseMs, isNewInterval);
+    this.#probes.tick(this.#links.values(), now, pauseMs);
     if (this.slow.tick(now)) this.#events.slownessChanged();
-  }
-
-  /**
-   * Keeps the delay of a busy or doubtful link current, because gossip pings only two peers in each round. A late reply starts
-   * the search for a detour.
-   * @param sinceTickMs the time since the previous tick
-   */
-  #measure(link: Link, now: number, sinceTickMs: number, isNewInterval: boolean): void {
-    const { heartbeatIntervalMs, silenceMaxMs } = this.#limits;
-    const { delay } = link;
-    if (sinceTickMs > heartbeatIntervalMs / 2) delay.creditPause(sinceTickMs, now);
-    const isLate = now - delay.unansweredSince > this.slow.floorMs + delay.distanceMs;
-    if (isLate) this.#transport.suspect(link.member.id);
-    if (
-      isLate ||
-      delay.latest.unexplainedMs > this.slow.floorMs ||
-      link.recentMessages >= busyLinkMessagesMin
-    )
-      delay.watchedUntil = now + silenceMaxMs;
-    if (isNewInterval) link.recentMessages = 0;
-    // Wait a little longer than a gossip round. If gossip pings this peer in every round, as in a small cluster, its
-    // pings are the samples, and no extra one is sent.
-    const isPingDue = now < delay.watchedUntil && now - delay.sampledAt >= 1.25 * heartbeatIntervalMs;
-    if (isPingDue && link.live) this.ping(link.number);
-  }
-
-  /**
-   * Reconnects to an unresponsive peer. After a network partition heals, an old TCP connection can stall for
-   * seconds.
-   */
-  #reconnectIfStalled(link: Link, now: number): void {
-    const { silenceMaxMs } = this.#limits;
-    const silent = now - link.heardAt > silenceMaxMs;
-    // If it is still heard, only our direction may be blocked, or it may be busy, so wait longer.
-    const timeoutMs = silent ? silenceMaxMs : 2 * silenceMaxMs;
-    if (now - link.resetAt <= timeoutMs) return;
-    // Gossip pings only a few peers in each round, so in a large cluster a healthy peer can be silent for that long.
-    // Silence alone would reset a working connection. If the peer has been heard on it, a ping must go unanswered too.
-    if (link.answers && now - link.delay.unansweredSince < silenceMaxMs / 2) return;
-    link.resetAt = now;
-    this.#transport.reset(link.member.id, silent ? 'silent' : 'pings are not answered');
   }
 }
