@@ -8,6 +8,7 @@ import { oldPlacement } from '../../../src/migrate/old-placement.ts';
 import { onlineMigration } from '../../../src/migrate/online/online-migration.ts';
 import { QUIET_AFTER_CANCEL_MS, QUIET_MS } from '../../../src/migrate/online/ring-compaction.ts';
 import type { NodeOptions, NodePorts } from '../../../src/node/api/options.ts';
+import { Founding } from '../../../src/node/cluster/state/founding.ts';
 import { Node } from '../../../src/node/node.ts';
 import { isCompact, place } from '../../../src/ring/placement.ts';
 import type { TopologyRequest } from '../../../src/topology/request.ts';
@@ -116,10 +117,11 @@ describe('the compaction of a scattered ring', () => {
     });
   }
 
-  it("waits for the cluster's id", () => {
-    const cluster = new ScatteredCluster({ awaitedMembers: ['n5'] });
+  it("waits for the cluster's id", (t) => {
+    const founding = t.mock.getter(Founding.prototype, 'isPossible', () => false);
+    const cluster = new ScatteredCluster({ awaitedMembers: [] });
     cluster.assertUntouched(/once all members are upgraded/);
-    cluster.restart('n5');
+    founding.mock.restore();
     cluster.awaitCompact();
   });
 

@@ -55,6 +55,10 @@ function openWindow(cluster: TopologyCluster, durationMs: number): void {
 }
 
 describe('a member that stays down', () => {
+  it('is not replaced while old data awaits its cluster id', () => {
+    assertBlocked(clusterOf({ awaitedMembers: ['n5'] }), { code: 'upgrade', nodes: [] });
+  });
+
   it('is announced, and then replaced: every key has three replicas on the others', () => {
     const cluster = clusterOf();
     for (const key of keys) cluster.mustWrite('n1', key, key);
