@@ -41,7 +41,7 @@ export const CHANGE_FEED_MUTANTS: readonly Mutant[] = [
     description: "an owner's records may precede those that the wide leader made during a loan (rule 2)",
     patches: [
       {
-        file: 'src/node/logged/leader/wide/transfers.ts',
+        file: 'src/node/logged/leader/wide/deliveries.ts',
         original: 'returned && draft.environment.context.policies.feed.isOn ? draft.state.time : undefined',
         mutated: 'undefined',
       },

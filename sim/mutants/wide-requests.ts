@@ -5,6 +5,7 @@ import { type Mutant, mutant } from './mutant.ts';
 const replica = 'src/node/logged/replica/group-replica.ts';
 const control = 'src/node/logged/leader/control.ts';
 const transfers = 'src/node/logged/leader/wide/transfers.ts';
+const deliveries = 'src/node/logged/leader/wide/deliveries.ts';
 const borrower = 'src/node/logged/leader/wide/borrower.ts';
 const committer = 'src/node/logged/leader/log-committer.ts';
 const state = 'src/node/logged/replica/group-state.ts';
@@ -80,7 +81,7 @@ export const WIDE_REQUEST_MUTANTS: readonly Mutant[] = [
   mutant(
     'returned-row-overwrites',
     "the wide leader takes its undelivered row for the latest after it has returned the row's loan",
-    transfers,
+    deliveries,
     'overlay.clearDerivationsOf(rows);',
     ';',
   ),
@@ -105,7 +106,7 @@ export const WIDE_REQUEST_MUTANTS: readonly Mutant[] = [
     'lane.groups.bypass.lastLoanEndOf(lane, slot) !== this.#loanEnd',
     'false',
   ),
-  mutant('loan-never-recalled', 'an owner never recalls a loan', transfers, 'this.#recall();', ';'),
+  mutant('loan-never-recalled', 'an owner never recalls a loan', transfers, 'this.#recalls.send();', ';'),
   mutant(
     'undelivered-rows-unread',
     'the wide leader reads a borrowed key without its undelivered rows',
@@ -155,8 +156,8 @@ export const WIDE_REQUEST_MUTANTS: readonly Mutant[] = [
   mutant(
     'delivery-before-sync',
     'the wide leader delivers rows although a power loss could undo their entry',
-    transfers,
-    'this.sync.covers(index) && ',
+    deliveries,
+    'this.#sync.covers(index) && ',
     '',
   ),
   mutant(
