@@ -17,7 +17,7 @@ export const COMMAND_THRESHOLDS: Thresholds = {
     partsMax: [1, 2],
     nodePartsMax: [2],
     partsMin: [1],
-    unpausedKeysMax: [1, 2],
+    UNPAUSED_KEYS_MAX: [1, 2],
   },
   'commands/execution/snapshot.ts': { usualKeysMax: [1, 2] },
   // With fewer, a cell could be larger than the world.

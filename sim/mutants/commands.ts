@@ -23,9 +23,9 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file,
-        original: 'if (call.keys.length < 2 || call.isInTransaction || call.isOnSnapshot) byKey(call);',
+        original: 'if (call.keys.length < 2 || call.isInTransaction) byKey(call);',
         mutated:
-          "if (call.keys.length < 2 || call.isInTransaction || call.isOnSnapshot || (call.isOverridden && call.mode !== 'read')) byKey(call);",
+          "if (call.keys.length < 2 || call.isInTransaction || (call.isOverridden && call.mode !== 'read')) byKey(call);",
       },
     ],
   },
@@ -58,9 +58,9 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
   mutant(
     'snapshot-clock-moves',
     'a read of several keys behind a barrier reads the clock for each key',
-    'src/node/requests/barrier-snapshot.ts',
-    'visibleRow(lane, rowKey, row, policy, this.#wall)',
-    'visibleRow(lane, rowKey, row, policy)',
+    'src/node/execution/transactions/transaction-view.ts',
+    'state.row, this.#policies.policyOf(key), this.wall)',
+    'state.row, this.#policies.policyOf(key))',
   ),
   mutant(
     'transaction-divided',

@@ -51,12 +51,10 @@ export function runToEnd<T>(work: Stepwise<T>): T {
 const unpausedStepsMax = 128;
 
 /** Runs work on data that may change as soon as it pauses. The work is abandoned if it takes long or waits. */
-export function runWithin<T>(steps: Steps<T>, isLate?: () => boolean): IteratorResult<Wait | undefined, T> {
+export function runWithin<T>(steps: Steps<T>): IteratorResult<Wait | undefined, T> {
   let step = steps.next();
-  for (let count = 1; step.done !== true && step.value === undefined && count < unpausedStepsMax; count++) {
-    if (isLate?.() === true) break;
+  for (let count = 1; step.done !== true && step.value === undefined && count < unpausedStepsMax; count++)
     step = steps.next();
-  }
   if (step.done !== true) steps.return(undefined as T);
   return step;
 }

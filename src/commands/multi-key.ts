@@ -3,7 +3,7 @@
  *
  * A handler makes one request per key. `atomically` wraps the handler of every command that may name several
  * keys: the command is sent as a single-command transaction to their leader or coordinator, or to the wide leader,
- * and the same handler runs there on a view. A read behind a barrier is atomic already (`execution/barrier-reads.ts`).
+ * and the same handler runs there on a view. Behind a barrier, a read does so at this node (`execution/barrier-reads.ts`).
  *
  * A command on a linearizable key is never divided: it is refused if it is too large, or if another of its keys cannot join
  * the transaction. Only MGET, MSET, EXISTS and DEL, which treat each key independently, then run once for their linearizable
@@ -125,7 +125,7 @@ export function atomically({ name, keys, family, flags }: CommandSpec, byKey: Ha
     else byKey(call);
   };
   const handler: Handler = (call) => {
-    if (call.keys.length < 2 || call.isInTransaction || call.isOnSnapshot) byKey(call);
+    if (call.keys.length < 2 || call.isInTransaction) byKey(call);
     else if (isIndivisible(call)) {
       if (combine !== undefined && mixedKeysErrorOf(call) !== undefined)
         performEachKind(call, handler, byKey, combine);

@@ -175,8 +175,8 @@ class BarrierRead implements WaitingRead {
       shortcuts.runFastPath(session, command, this.#args, keys[0]!, options, openedAt, this.#complete);
     if (!isAnswered) {
       const call = new Call(shortcuts.runner, session, command, this.#args, keys, undefined, this.#complete);
-      call.snapshotOptions = options;
-      // Without a snapshot, the reads of several keys may be far apart in time, so only a single one may still use the barrier.
+      // The reads of a handler may be far apart in time, so those of several keys may use the barrier only on a snapshot.
+      if (keys.length > 1) call.snapshotOptions = options;
       call.optionsAfterBarrier =
         options !== undefined && keys.length === 1
           ? options

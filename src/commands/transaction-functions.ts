@@ -3,18 +3,10 @@
  * handlers on a view of the keys: a single read-modify-write, pipelined commands, MULTI/EXEC or a script.
  */
 
-import { assertInCommand, CommandAssertionError } from '../base/assert.ts';
 import { type ByteString, equalBytes } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { isSteps, runToEnd, STEP_ITEMS, type Steps, type Stepwise, thenInSteps } from '../base/steps.ts';
-import type {
-  KeysApi,
-  KeysView,
-  NodeApi,
-  PreparedTransaction,
-  TransactionFunction,
-  UpdateReply,
-} from '../node/api/api.ts';
+import type { KeysView, PreparedTransaction, TransactionFunction, UpdateReply } from '../node/api/api.ts';
 import type { UpdateFamily } from '../node/api/status.ts';
 import type { Random } from '../ports/random.ts';
 import type { ScriptEngine } from '../ports/scripts.ts';
@@ -26,12 +18,10 @@ import { Account, OWNER } from '../users/account.ts';
 import { Permissions } from '../users/permissions.ts';
 import { isPermittedInScript, permissionErrorInScript } from './acl/authorization.ts';
 import { DenialLog } from './acl/denial-log.ts';
-import type { UserRegistry } from './acl/user-registry.ts';
 import { isWord } from './arguments.ts';
 import { isAwaited } from './blocking/awaited-keys.ts';
 import { prepareWait, WAIT_TRANSACTION } from './blocking/leader-wait.ts';
-import type { SentinelMasters } from './cluster/sentinel-masters.ts';
-import { errorReply, replyOfThrown } from './error-replies.ts';
+import { errorReply } from './error-replies.ts';
 import { encodeOutboxMessage, type OutboxMessage } from './execution/outbox.ts';
 import { HANDLERS } from './handlers.ts';
 import { HYPERLOGLOG, HYPERLOGLOG_TRANSACTION } from './hyperloglog/commands.ts';
@@ -48,7 +38,7 @@ import {
   CONDITIONAL_ONCE_TRANSACTION,
   conditionalOnceTransaction,
 } from './once/transactions.ts';
-import { type CallerPermissions, NO_CLIENT } from './scripting/caller.ts';
+import type { CallerPermissions } from './scripting/caller.ts';
 import {
   decodeScript,
   encodeScriptResult,
@@ -60,19 +50,10 @@ import { Listings } from './scripting/listings.ts';
 import { runScript } from './scripting/runner.ts';
 import type { ScriptsContext } from './scripting/scripts-context.ts';
 import { needsServer } from './scripting/server-commands.ts';
-import type { ServerContext } from './server/server-context.ts';
 import { Session } from './session/session.ts';
 import { GET_VALUES, GET_VALUES_TRANSACTION } from './strings/get-values.ts';
 import { FILL_STRING, FILL_STRING_TRANSACTION } from './strings/long-strings.ts';
-import {
-  Call,
-  type CallRunner,
-  type Command,
-  type CommandContext,
-  findCommand,
-  type Handler,
-  matchesArity,
-} from './table/command.ts';
+import { type Command, type CommandContext, findCommand, matchesArity } from './table/command.ts';
 import { CommandTable } from './table/command-lookup.ts';
 import { storedKeysOf } from './table/key-specs.ts';
 import {
@@ -95,6 +76,13 @@ import {
   conditionalTransaction,
 } from './transactions/conditional.ts';
 import { FixedInputs } from './transactions/fixed-inputs.ts';
+import {
+  type ExecutionContext,
+  NO_LINK,
+  perform,
+  replyOfFailed,
+  TransactionContext,
+} from './transactions/perform.ts';
 import { TransactionKeys } from './transactions/transaction-keys.ts';
 import { accessesAllKeys, databasesOf, performOnAllKeys } from './transactions/whole-database-steps.ts';
 
@@ -108,70 +96,18 @@ const commandTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
 
 const table = new CommandTable(COMMANDS, HANDLERS, new Map());
 
-function noServerAccess(): never {
-  throw new CommandAssertionError('a command in a transaction accesses only its keys');
-}
-
 /** The statistics of commands in transactions are not reported. */
 const unreportedStatistics = new Statistics(table.all.length);
 
-/**
- * The context of commands inside a transaction or script. They can access only their keys, not the
- * connection or the node.
- */
-class TransactionContext implements CommandContext {
-  readonly table: CommandTable = table;
-  readonly statistics: Statistics = unreportedStatistics;
-  readonly outbox: OutboxMessage[] = [];
-  readonly scripts: ScriptsContext;
-
-  constructor(scripts: ScriptsContext) {
-    this.scripts = scripts;
-  }
-
-  get node(): NodeApi {
-    return noServerAccess();
-  }
-
-  get users(): UserRegistry {
-    return noServerAccess();
-  }
-
-  get masters(): SentinelMasters {
-    return noServerAccess();
-  }
-
-  get server(): ServerContext {
-    return noServerAccess();
-  }
-}
-
-const link = {
-  close: () => {},
-  push: () => {},
-  afterReplies: () => {},
-  countRejected: () => {},
-  overfull: false,
-};
-const noBytes = { inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0 };
-const noLink = { ...link, ...noBytes };
-const sharedSessions: Session[] = [];
-
-/**
- * Returns the session for commands that need nothing of the caller's connection. A command that pauses still reads its
- * database and protocol afterwards, so each pair has its own.
- */
-function sharedSessionOf(database: number, protocol: 2 | 3): Session {
-  const at = 2 * database + protocol - 2;
-  sharedSessions[at] ??= new Session({ ...NO_CLIENT, authenticated: true }, noLink);
-  return sharedSessions[at];
+function contextOf(scripts: ScriptsContext): TransactionContext {
+  return new TransactionContext(table, unreportedStatistics, scripts);
 }
 
 /** Returns a placeholder for the connection of a restricted user, so that ACL LOG can name it. */
 function sessionOf(permissions: CallerPermissions, database: number): Session {
   const { client } = permissions;
   const { id, address, localAddress, createdAt } = client;
-  const session = new Session({ id, address, localAddress, createdAt, authenticated: true }, noLink);
+  const session = new Session({ id, address, localAddress, createdAt, authenticated: true }, NO_LINK);
   session.name = client.name;
   session.account = accountOf(permissions);
   session.database = database;
@@ -184,87 +120,6 @@ function commandOf(args: readonly Uint8Array[]): Command {
   if (isOnData && command.handler !== undefined && matchesArity(command, args)) return command;
   const message = 'this node does not know a command of the transaction; nothing was written';
   throw new CodedError('unsupported', 'fail', message);
-}
-
-/** The environment of the commands in a transaction. */
-interface ExecutionContext {
-  readonly context: CommandContext;
-  readonly data: KeysApi;
-  readonly database: number;
-  readonly protocol: 2 | 3;
-  /** The calling user. */
-  readonly account: Account;
-  /** Set if a command may be a script of a restricted user. */
-  readonly session?: Session | undefined;
-  /** The commands are those that a script calls. */
-  readonly isScript?: true;
-  /** See `CallRunner`. */
-  readonly longReplies: 'unchanged' | undefined;
-}
-
-/** Runs one call, which replies synchronously or at the end of its steps. */
-class ViewRunner implements CallRunner {
-  readonly context: CommandContext;
-  readonly data: KeysApi;
-  readonly longReplies: 'unchanged' | undefined;
-  reply: RespValue | undefined = undefined;
-
-  constructor({ context, data, longReplies }: ExecutionContext) {
-    this.context = context;
-    this.data = data;
-    this.longReplies = longReplies;
-  }
-
-  run(): void {}
-
-  finish(call: Call, reply: RespValue | undefined): void {
-    call.replied = true;
-    this.reply = reply;
-  }
-}
-
-function ignoreReply(): void {}
-
-/** Executes one command and returns its reply. */
-function perform(
-  execution: ExecutionContext,
-  command: Command,
-  args: readonly Uint8Array[],
-  keys = storedKeysOf(command, args, execution.database),
-  handler: Handler = command.handler!,
-): Stepwise<RespValue> {
-  const { data, database, protocol, account, session = sharedSessionOf(database, protocol) } = execution;
-  const runner = new ViewRunner(execution);
-  session.database = database;
-  session.protocol = protocol;
-  session.account = account;
-  const call = new Call(runner, session, command, args, keys, undefined, ignoreReply);
-  try {
-    if (data instanceof TransactionKeys)
-      data.beginCommand(command.fullName, args, keys, execution.isScript === true);
-    handler(call);
-  } catch (error) {
-    return replyOfFailed(data, error);
-  }
-  if (runner.reply !== undefined) return runner.reply;
-  assertInCommand(data instanceof TransactionKeys, 'a command without a view replies synchronously');
-  return finishCommand(data, runner);
-}
-
-function* finishCommand(data: TransactionKeys, runner: ViewRunner): Steps<RespValue> {
-  try {
-    for (let steps = data.takeSteps(); steps !== undefined; steps = data.takeSteps()) yield* steps;
-  } catch (error) {
-    return replyOfFailed(data, error);
-  }
-  assertInCommand(runner.reply !== undefined, 'a command on a view has replied after its steps');
-  return runner.reply;
-}
-
-function replyOfFailed(data: KeysApi, error: unknown): RespValue {
-  // A failure of the view aborts the whole transaction, however the command handled it.
-  if (data instanceof TransactionKeys && data.failure !== undefined) throw data.failure;
-  return replyOfThrown(error);
 }
 
 /** Caches the last decoded account, because consecutive scripts usually come from one user. */
@@ -335,7 +190,7 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
     },
   };
   // Scripts cannot call scripts.
-  const context = new TransactionContext(scripts);
+  const context = contextOf(scripts);
   return scripts;
 }
 
@@ -349,7 +204,7 @@ function isUnchanged(view: KeysView, { key, context: seen, exists, flushMark }: 
 const allEventClasses = 0xffff;
 
 function commandRunner(scripts: ScriptsContext): CommandRunner {
-  const context = new TransactionContext(scripts);
+  const context = contextOf(scripts);
   const { outbox } = context;
   return (view, args) => {
     outbox.length = 0;
@@ -507,7 +362,7 @@ class CommandSequence implements PreparedTransaction {
     const { database, watched, protocol = 2, eventClasses, permissions } = this.#decoded;
     const steps = this.#steps;
     if (!watched.every((key) => isUnchanged(view, key))) return null;
-    const context = new TransactionContext(this.#scripts);
+    const context = contextOf(this.#scripts);
     const { outbox } = context;
     const data = new TransactionKeys(view, this.#transactions, eventClasses, outbox, this.#inputs);
     const session =
@@ -549,7 +404,7 @@ function performStep(view: KeysView, execution: ExecutionContext, step: Step): S
 /** Returns the transaction function of single updates, of pipelined commands and of MULTI/EXEC. */
 function execTransaction(scripts: ScriptsContext, script: TransactionFunction): TransactionFunction {
   /** For commands that leave its outbox empty. */
-  const sharedContext = new TransactionContext(scripts);
+  const sharedContext = contextOf(scripts);
   const transactions = new Map([...commandTransactions, [SCRIPT_TRANSACTION, script]]);
   const prepare = (args: readonly Uint8Array[], key: ByteString): PreparedTransaction => {
     const plain = decodePlainCommand(args);

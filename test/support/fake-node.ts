@@ -374,7 +374,7 @@ export class FakeNode implements NodeApi {
     return undefined;
   }
 
-  snapshotBehindBarrier(): undefined {
+  runBehindBarrier(): undefined {
     return undefined;
   }
 

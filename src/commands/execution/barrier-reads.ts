@@ -1,17 +1,24 @@
 /**
- * Runs read-only commands on this node's rows once their read barrier has passed (`src/node/requests/barrier-snapshot.ts`). The
- * commands of one snapshot are atomic, however many keys they name. They change nothing, so if the snapshot cannot answer all of
- * them, their replies are discarded, and they run again as requests.
+ * Runs read-only commands on this node's rows once their read barrier has passed. They form one transaction, as they would at the
+ * leader, but neither they nor their replies are encoded. They change nothing, so if the local rows cannot answer all of them,
+ * their replies are discarded, and they run again as a request.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import type { KeysSnapshot, NodeApi, RequestOptions } from '../../node/api/api.ts';
+import { CodedError } from '../../base/errors.ts';
+import { isSteps, type Steps } from '../../base/steps.ts';
+import type { KeysView, NodeApi, RequestOptions } from '../../node/api/api.ts';
 import { EVENTS_MISS } from '../../node/api/events.ts';
 import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import type { ReadBarrier } from '../../node/api/read-barrier.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { OWNER } from '../../users/account.ts';
 import { replyBytes } from '../monitoring/call-size.ts';
-import { Call, type CallRunner, type CommandContext } from '../table/command.ts';
+import type { Call } from '../table/command.ts';
+import { FixedInputs } from '../transactions/fixed-inputs.ts';
+import { type ExecutionContext, perform, TransactionContext } from '../transactions/perform.ts';
+import { routingKeyOf } from '../transactions/send.ts';
+import { TransactionKeys } from '../transactions/transaction-keys.ts';
 
 /** The most keys of one snapshot. A longer command may need steps. */
 export const SNAPSHOT_KEYS_MAX = 128;
@@ -33,53 +40,53 @@ export function joinBarrierOfAll(
   return barrier;
 }
 
-class SnapshotRunner implements CallRunner {
-  readonly context: CommandContext;
-  readonly data: KeysSnapshot;
-  readonly longReplies = 'unchanged';
-  readonly replies: RespValue[] = [];
+type Read = Pick<Call, 'command' | 'args' | 'keys'>;
 
-  constructor(context: CommandContext, data: KeysSnapshot) {
-    this.context = context;
-    this.data = data;
-  }
-
-  run(): void {}
-
-  finish(call: Call, reply: RespValue | undefined): void {
-    call.replied = true;
-    this.replies.push(reply ?? null);
-  }
-}
-
-function ignoreReply(): void {}
+/** A command that only reads has no nested transactions. */
+const noTransactions: ReadonlyMap<string, never> = new Map<string, never>();
 
 /**
- * Returns the replies of commands that are `Command.readsRows`, or undefined if they must run as requests.
+ * Returns the replies of commands that are `Command.readsRows`, or undefined if they must run as a request. The caller has checked
+ * the user's permissions.
  * @param options those of the connection, with the barrier that all their keys have joined
+ * @returns an error if one of them has a bug
  */
 export function repliesBehindBarrier(
-  { context, session }: Call,
-  reads: readonly Pick<Call, 'command' | 'args' | 'keys'>[],
+  call: Call,
+  reads: readonly Read[],
   options: RequestOptions,
-): readonly RespValue[] | undefined {
-  const { node, statistics } = context;
-  const snapshot = node.snapshotBehindBarrier(options);
-  if (snapshot === undefined) return undefined;
+): readonly RespValue[] | CodedError | undefined {
+  const { node, table, statistics, scripts } = call.context;
+  const { database, protocol } = call.session;
   const { keyspaceHits, keyspaceMisses } = statistics;
-  const runner = new SnapshotRunner(context, snapshot);
-  let bytes = 0;
-  const areAnswered = reads.every(({ command, args, keys }, at) => {
-    const call = new Call(runner, session, command, args, keys, undefined, ignoreReply);
-    call.runHandler(command.handler!);
-    const reply = runner.replies[at];
-    bytes += replyBytes(reply);
-    return reply !== undefined && bytes <= LARGE_BYTES && (call.isAborted || !mayBeLocalFailure(reply));
-  });
-  if (areAnswered && snapshot.end()) return runner.replies;
+  const context = new TransactionContext(table, statistics, scripts);
+  const replies: RespValue[] = [];
+  const run = (view: KeysView): Steps<null> => {
+    const data = new TransactionKeys(view, noTransactions, 0, context.outbox, new FixedInputs(scripts));
+    return performAll(
+      { context, data, database, protocol, account: OWNER, longReplies: 'unchanged' },
+      reads,
+      replies,
+    );
+  };
+  const result = node.runBehindBarrier(routingKeyOf(call, reads), run, options);
+  if (result === null && replies.length === reads.length) return replies;
   statistics.keyspaceHits = keyspaceHits;
   statistics.keyspaceMisses = keyspaceMisses;
-  return undefined;
+  return result instanceof CodedError ? result : undefined;
+}
+
+/** Appends the replies to `replies`, up to the first that needs a request. */
+function* performAll(execution: ExecutionContext, reads: readonly Read[], replies: RespValue[]): Steps<null> {
+  let bytes = 0;
+  for (const { command, args, keys } of reads) {
+    const work = perform(execution, command, args, keys);
+    const reply = isSteps(work) ? yield* work : work;
+    bytes += replyBytes(reply);
+    if (bytes > LARGE_BYTES || mayBeLocalFailure(reply)) break;
+    replies.push(reply);
+  }
+  return null;
 }
 
 /** The leader may succeed where this node has failed, as on a damaged part of a collection. */

@@ -221,7 +221,8 @@ const partsMax = 256;
  */
 const nodePartsMax = 512;
 const partsMin = 4;
-const unpausedKeysMax = 2048;
+/** The most keys that a command in a transaction accesses without a pause. */
+export const UNPAUSED_KEYS_MAX = 2048;
 
 /** Makes the request for one key of `gather`. */
 export type KeyRequest<T> = (
@@ -248,7 +249,7 @@ export function gather<T>(
   let ended = 0;
   let beginning = false;
   // In a transaction the requests complete at once, so a large number of them must be made in steps.
-  let allowed = call.isInTransaction ? Math.min(keys.length, unpausedKeysMax) : keys.length;
+  let allowed = call.isInTransaction ? Math.min(keys.length, UNPAUSED_KEYS_MAX) : keys.length;
   const { statistics } = call.context;
   /** This command's share of `statistics.partsInFlight`. */
   let counted = 0;

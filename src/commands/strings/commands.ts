@@ -9,6 +9,7 @@ import type { RequestOptions, ValuesView } from '../../node/api/api.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import { OK, type RespValue } from '../../resp/value.ts';
 import { ChunkedString, STRING_STEP_BYTES, type StringBytes } from '../../rows/chunked-string.ts';
+import { KIND_CHUNKED } from '../../rows/names.ts';
 import {
   BODY_DELETE_UNSEEN,
   BODY_TOMBSTONE,
@@ -28,6 +29,7 @@ import {
   readString,
   replyValuesBytesMax,
   silent,
+  UNPAUSED_KEYS_MAX,
   writeBody,
   writeKeyIf,
 } from '../execution/node-requests.ts';
@@ -180,8 +182,23 @@ function getdel(call: Call, view: ValuesView): RespValue {
   return current?.value ?? null;
 }
 
+/** Returns the reply of a short MGET in a transaction, without copying a value. Returns undefined if a string is chunked. */
+function valuesInView({ keys, context }: Call, view: ValuesView): RespValue | undefined {
+  const bodies = keys.map((key) => view.peek(key));
+  if (bodies.some((body) => body?.kind === KIND_CHUNKED)) return undefined;
+  for (const body of bodies) context.statistics.countLookup(body !== undefined);
+  return bodies.map((body) => (body?.kind === KIND_STRING ? body.value : null));
+}
+
 function mget(call: Call): void {
   const { statistics } = call.context;
+  const { view, eventClasses } = call.data;
+  const isDirect = view !== undefined && eventClasses === 0 && call.keys.length <= UNPAUSED_KEYS_MAX;
+  const values = isDirect ? valuesInView(call, view) : undefined;
+  if (values !== undefined) {
+    call.reply(values);
+    return;
+  }
   gatherValues<Row | undefined>(
     call,
     call.keys,

@@ -305,7 +305,7 @@ export class Call implements Footprint {
   requestId: RequestId | undefined;
   /** The connection's options, and what the call has gained and spent by waiting for a read barrier. */
   optionsAfterBarrier: RequestOptions | undefined = undefined;
-  /** Set until the call starts, if its barrier has passed: the options of its snapshot. */
+  /** Set until a call of several keys starts, if its barrier has passed: the options of its snapshot. */
   snapshotOptions: RequestOptions | undefined = undefined;
 
   constructor(
@@ -430,11 +430,6 @@ export class Call implements Footprint {
    */
   get isInTransaction(): boolean {
     return this.#runner.context.outbox !== undefined;
-  }
-
-  /** See `KeysApi.isSnapshot`. */
-  get isOnSnapshot(): boolean {
-    return this.#runner.data.isSnapshot === true;
   }
 
   /** The key space of this call: the cluster's, or a transaction's view. */

@@ -7,9 +7,9 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
-import type { CodedError } from '../../base/errors.ts';
+import { CodedError } from '../../base/errors.ts';
 import { flattened } from '../../resp/long-reply.ts';
-import { EncodedReply, NULL_ARRAY, PackedReply, type RespValue } from '../../resp/value.ts';
+import { EncodedReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { replyOfError } from '../error-replies.ts';
@@ -132,6 +132,10 @@ export class Execution {
         barrier?.state === 'passed'
           ? repliesBehindBarrier(call, reads, { ...requestOptions, barrier })
           : undefined;
+      if (replies instanceof CodedError) {
+        call.fail(replies);
+        return;
+      }
       if (replies === undefined) {
         call.optionsAfterBarrier = { ...requestOptions, waitingSince: barrier!.openedAt };
         this.#sendParts([part]);
@@ -139,7 +143,7 @@ export class Execution {
       }
       for (const [index, reply] of replies.entries()) {
         context.statistics.countCall(reads[index]!.command.index);
-        this.#replies[part[index]!] = reply instanceof PackedReply ? reply.unpacked() : reply;
+        this.#replies[part[index]!] = reply;
       }
       this.#resume();
     };

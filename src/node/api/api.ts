@@ -512,8 +512,6 @@ export type TopologyDone = (
  * (`src/commands/transactions/transaction-keys.ts`).
  */
 export interface KeysApi {
-  /** Set if all reads see one state, without being in a transaction; see `KeysSnapshot`. */
-  readonly isSnapshot?: true;
   /** Set inside a transaction, for synchronous read-modify-writes. It emits no keyspace events. */
   readonly view?: ValuesView;
   /** Set inside a transaction. */
@@ -565,12 +563,6 @@ export interface KeysApi {
    * acknowledged.
    */
   notifyKeyspaceEvent(key: ByteString, event: string): void;
-}
-
-/** The key space behind a read barrier. It is valid only until the caller returns, and completes every request at once. */
-export interface KeysSnapshot extends KeysApi {
-  /** Returns true if it has answered every request. Otherwise all its answers must be discarded. */
-  end(): boolean;
 }
 
 /** The requests that a node serves. `src/node/node.ts` is the only implementation. */
@@ -651,10 +643,15 @@ export interface NodeApi extends KeysApi {
    */
   joinBarrier(key: ByteString, options: RequestOptions): ReadBarrier | undefined;
   /**
-   * Returns the local rows of the keys that have joined `options.barrier`, which must have passed. Returns undefined while
-   * something must learn of every read.
+   * Runs a read-only transaction on the local rows of keys that have joined `options.barrier`, which must have passed. Returns its
+   * reply, or undefined if it must become a request: it needs other rows, takes long, or fails. An error means a bug in a command.
+   * @param key as in `update`
    */
-  snapshotBehindBarrier(options: RequestOptions): KeysSnapshot | undefined;
+  runBehindBarrier(
+    key: ByteString,
+    run: PreparedTransaction['run'],
+    options: RequestOptions,
+  ): UpdateReply | CodedError | undefined;
   /**
    * Fast path for a purely local read (R=1 or `options.barrier`, and the row is available without waiting). Returns
    * the live row, or null if the key does not exist. Returns undefined if the fast path does not apply or

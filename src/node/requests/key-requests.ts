@@ -14,10 +14,11 @@ import type { Values } from '../../rows/values.ts';
 import type {
   CollectionDone,
   KeysApi,
-  KeysSnapshot,
+  PreparedTransaction,
   ReadDone,
   RequestOptions,
   UpdateDone,
+  UpdateReply,
   ValuesDone,
   VersionsDone,
   WriteDone,
@@ -27,7 +28,6 @@ import type { ReadBarrier } from '../api/read-barrier.ts';
 import type { RequestGate } from '../cluster/policies/request-gate.ts';
 import type { LeaderlessPath } from '../leaderless/leaderless-path.ts';
 import type { Groups } from '../logged/groups.ts';
-import { BarrierSnapshot } from './barrier-snapshot.ts';
 import type { RequestLane } from './dependencies.ts';
 import { type LanePair, laneOfKey } from './lane-choice.ts';
 import type { Requests } from './requests.ts';
@@ -144,8 +144,16 @@ export class KeyRequests {
     return laneOfKey(this.#lanes, key, options).requests.reads.joinBarrier(key, options);
   }
 
-  snapshotBehindBarrier(options: RequestOptions): KeysSnapshot | undefined {
-    return this.#events.reportsMisses ? undefined : new BarrierSnapshot(this.#lanes, this.#gate, options);
+  runBehindBarrier(
+    key: ByteString,
+    run: PreparedTransaction['run'],
+    options: RequestOptions,
+  ): UpdateReply | CodedError | undefined {
+    if (this.#events.reportsMisses) return undefined;
+    const lane = laneOfKey(this.#lanes, key, options);
+    const mayRead = (each: ByteString): boolean =>
+      !this.#gate.holds(each, options) && laneOfKey(this.#lanes, each, options) === lane;
+    return lane.requests.reads.runBehindBarrier(key, run, options, mayRead);
   }
 
   readNow(

@@ -12,10 +12,18 @@ import { isRowLive, liveBody, type Row, rowExpireAt, rowKind } from '../../rows/
 import { seriesNamedBy } from '../../rows/row-summary.ts';
 import { isSiblingsRow, lazyVersionsOfRow } from '../../rows/siblings.ts';
 import { valuesOfRow } from '../../rows/values.ts';
-import type { CollectionDone, ReadDone, RequestOptions, ValuesDone, VersionsDone } from '../api/api.ts';
+import type {
+  CollectionDone,
+  PreparedTransaction,
+  ReadDone,
+  RequestOptions,
+  UpdateReply,
+  ValuesDone,
+  VersionsDone,
+} from '../api/api.ts';
 import { LARGE_BYTES, type ReadOptions } from '../api/large-values.ts';
 import type { ReadBarrier } from '../api/read-barrier.ts';
-import { readOperation } from '../execution/operation.ts';
+import { readOperation, updateOperation } from '../execution/operation.ts';
 import { answerWith, replyingWithRow, touch } from '../execution/read-replies.ts';
 import {
   decodeFetchedCollection,
@@ -23,17 +31,21 @@ import {
   fetchCollectionArguments,
 } from '../execution/transactions/fetch-collection.ts';
 import { FETCH_STRING_NAME } from '../execution/transactions/fetch-string.ts';
+import { Transaction } from '../execution/transactions/transaction.ts';
 import { visibleFlushMark, visibleVersions } from '../execution/transactions/visible-value.ts';
 import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
 import type { LeaderlessReads } from '../leaderless/reads.ts';
 import { mayReadCommittedRow } from '../logged/committed-rows.ts';
 import { rowBehindBarrier } from '../logged/origin/read-barriers.ts';
+import { runOnSnapshot } from '../logged/origin/snapshot-reads.ts';
 import type { RequestLane } from './dependencies.ts';
 import type { PathChoice } from './path-choice.ts';
 import type { Updates } from './updates.ts';
 
 /** See `ReadOptions.isSmallOnly`. */
 const errorChunked = new CodedError('pair-too-large', 'none', 'the string is large');
+
+const localRead: RequestOptions = { isReadOnly: true, spansSlots: true };
 
 export class Reads {
   readonly #lane: RequestLane;
@@ -124,6 +136,30 @@ export class Reads {
     if (options.isUntouched !== true) touch(lane, rowKey, row);
     // Read the clock only if the row can expire.
     return row !== null && isRowLive(row, rowExpireAt(row) === 0 ? 0 : lane.node.wall()) ? row : null;
+  }
+
+  /** See `NodeApi.runBehindBarrier`. */
+  runBehindBarrier(
+    key: ByteString,
+    run: PreparedTransaction['run'],
+    options: RequestOptions,
+    mayRead: (key: ByteString) => boolean,
+  ): UpdateReply | CodedError | undefined {
+    const lane = this.#lane;
+    const { policies, counters } = lane.node;
+    const operation = updateOperation(key, policies.of(key, options.policy), 'read', [], localRead);
+    const transaction = new Transaction(lane, policies, operation, 'log', { keysOf: () => [], run });
+    let rowBytes = 0;
+    const reply = runOnSnapshot(transaction, lane.node.wall(), (state) => {
+      const row = mayRead(state.key)
+        ? rowBehindBarrier(lane, state.rowKey, state.policy, options)
+        : undefined;
+      // Larger replies need the flow control of a request.
+      rowBytes += row?.length ?? 0;
+      return row === undefined || rowBytes > LARGE_BYTES ? 'unknown' : (row ?? undefined);
+    });
+    if (reply !== undefined) counters.reads++;
+    return reply;
   }
 
   /** See `NodeApi.readNow`. */

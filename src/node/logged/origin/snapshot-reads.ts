@@ -5,8 +5,8 @@ import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { isSteps } from '../../../base/steps.ts';
 import type { Policy } from '../../../policy/policy.ts';
-import { rowKeyOf, rowKeySlot } from '../../../rows/key.ts';
-import type { Row } from '../../../rows/row.ts';
+import { makeRowKey, rowKeySlot } from '../../../rows/key.ts';
+import { KIND_STRING, type Row, rowKind } from '../../../rows/row.ts';
 import { KeyNotLoaded, type ListingRequests, type UpdateReply, WouldBlock } from '../../api/api.ts';
 import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
@@ -26,7 +26,8 @@ class SnapshotKeys implements BatchKeys {
   readonly states: readonly KeyState[] = [];
   readonly listings: ListingRequests;
   readonly #rowOf: RowSource;
-  readonly #states: Map<ByteString, KeyState> = new Map();
+  /** Only collections, which are expensive to decode. Reading a string again is cheaper than hashing every key. */
+  #collections: Map<ByteString, KeyState> | undefined = undefined;
   #rowBytes = 0;
 
   constructor(lane: ExecutionLane, wall: number, rowOf: RowSource) {
@@ -36,17 +37,20 @@ class SnapshotKeys implements BatchKeys {
   }
 
   find(key: ByteString): KeyState | undefined {
-    return this.#states.get(key);
+    return this.#collections?.get(key);
   }
 
   read(key: ByteString, policy: Policy): KeyState | undefined {
-    const state = new KeyState(key, rowKeyOf(key), policy);
+    const state = new KeyState(key, makeRowKey(key), policy);
     const row = this.#rowOf(state);
     if (row === 'unknown') return undefined;
     this.#rowBytes += row?.length ?? 0;
     if (this.#rowBytes > rowBytesMax) return undefined;
     state.row = row;
-    this.#states.set(key, state);
+    if (row !== undefined && rowKind(row) !== KIND_STRING) {
+      this.#collections ??= new Map();
+      this.#collections.set(key, state);
+    }
     return state;
   }
 

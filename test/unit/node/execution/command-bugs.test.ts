@@ -8,7 +8,6 @@ import { Dispatcher } from '../../../../src/commands/dispatcher.ts';
 import type { Command } from '../../../../src/commands/table/command.ts';
 import { TransactionKeys } from '../../../../src/commands/transactions/transaction-keys.ts';
 import { TransactionView } from '../../../../src/node/execution/transactions/transaction-view.ts';
-import { BarrierSnapshot } from '../../../../src/node/requests/barrier-snapshot.ts';
 import { Collection } from '../../../../src/rows/collection.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
@@ -109,7 +108,6 @@ for (const [path, policy] of [
       client.askAndWait('MSET {a}n 0 {a}bug 0');
       breakMethod(test, TransactionView.prototype, 'get');
       breakMethod(test, TransactionView.prototype, 'peek');
-      breakMethod(test, BarrierSnapshot.prototype, 'read');
       // A read behind a write does not wait for a barrier.
       for (const before of [[], ['SET other 1']])
         for (const name of ['MGET', 'EXISTS'])
