@@ -19,7 +19,6 @@ export const COMMAND_THRESHOLDS: Thresholds = {
     partsMin: [1],
     UNPAUSED_KEYS_MAX: [1, 2],
   },
-  'commands/execution/snapshot.ts': { usualKeysMax: [1, 2] },
   // With fewer, a cell could be larger than the world.
   'commands/geo/geohash.ts': { cellsMax: 'unit/commands/geo' },
   'commands/keys/scan.ts': { countMax: [1, 3], pageKeys: [1, 3] },
@@ -46,7 +45,6 @@ export const COMMAND_THRESHOLDS: Thresholds = {
   'commands/session/session.ts': { trackedWritesMax: [2] },
   'commands/sets/commands.ts': { hashedSetsMax: [1], hashedBytesMax: [16] },
   'commands/streams/consumer-groups.ts': { deliveredPerStep: [1, 2] },
-  'commands/strings/get-values.ts': { valueBytesMax: [0, 16] },
   'commands/table/command.ts': { concurrentKeysMax: [1, 2] },
   'commands/transactions/codec.ts': { decodedBytesMax: [0, 32], shortBytesMax: [0, 16] },
   'commands/transactions/execution.ts': { barrierReadsMax: [1, 2] },

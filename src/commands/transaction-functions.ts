@@ -51,7 +51,6 @@ import { runScript } from './scripting/runner.ts';
 import type { ScriptsContext } from './scripting/scripts-context.ts';
 import { needsServer } from './scripting/server-commands.ts';
 import { Session } from './session/session.ts';
-import { GET_VALUES, GET_VALUES_TRANSACTION } from './strings/get-values.ts';
 import { FILL_STRING, FILL_STRING_TRANSACTION } from './strings/long-strings.ts';
 import { type Command, type CommandContext, findCommand, matchesArity } from './table/command.ts';
 import { CommandTable } from './table/command-lookup.ts';
@@ -499,7 +498,8 @@ export function transactionFunctionsOf(scripts: ScriptsContext): ReadonlyMap<str
     [SCRIPT_TRANSACTION, script],
     [CONDITIONAL_TRANSACTION, conditional],
     [CONDITIONAL_ONCE_TRANSACTION, conditionalOnceTransaction(conditional)],
-    [GET_VALUES_TRANSACTION, GET_VALUES],
+    // A node of release 0.6.0 sends MGET under this name. The reply null makes it send the command itself.
+    ['values', { keysOf: (_, key) => [key], run: () => null }],
     [CLAIM_TRANSACTION, CLAIM],
     [LOAD_TRANSACTION, LOAD],
     ...commandTransactions,

@@ -17,7 +17,6 @@ import { MajorityDownError } from '../../node/api/majority-down.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { withoutValue } from '../session/option-variants.ts';
-import { GET_VALUES_TRANSACTION } from '../strings/get-values.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { sendTransaction } from '../transactions/send.ts';
 import { replyCounted } from './lookups.ts';
@@ -43,9 +42,6 @@ const errorChanging = new CodedError(
   `the keys kept changing while they were read one by one, so there is no snapshot of them; name fewer keys, all of one policy`,
 );
 
-/** A longer MGET runs as a command, in steps. */
-const usualKeysMax = 1024;
-
 /**
  * Executes a read-only call with several keys.
  * @param byKey the command's handler, which reads each key separately
@@ -57,8 +53,7 @@ export function readSnapshot(call: Call, byKey: Handler): void {
   else if (isTooLong || !(fitsSlotTransaction(call) || maySpanSlots(call))) readValidated(call, byKey);
   else {
     trackExpiry(call);
-    if (isUsualMget(call)) sendMget(call, byKey);
-    else sendAsCommand(call, byKey);
+    sendTransaction([call], (error, [reply]) => finishSnapshot(call, byKey, error, reply!));
   }
 }
 
@@ -66,39 +61,6 @@ export function readSnapshot(call: Call, byKey: Handler): void {
 export function trackExpiry(call: Call): void {
   if (call.session.tracking === undefined) return;
   for (const key of call.keys) call.node.read(key, withoutValue(silent(call)), () => {});
-}
-
-function sendAsCommand(call: Call, byKey: Handler): void {
-  sendTransaction([call], (error, [reply]) => finishSnapshot(call, byKey, error, reply!));
-}
-
-/** Returns true for an MGET whose arguments are its stored keys, and that needs no events and no override of a policy. */
-function isUsualMget({ command, session, requestOptions, requestId, node, keys }: Call): boolean {
-  if (command.fullName !== 'mget' || session.database !== 0 || keys.length > usualKeysMax) return false;
-  return requestOptions.policy === undefined && requestId === undefined && node.eventClasses === 0;
-}
-
-/** The call is not reported as `sent`, because large values take a second request. */
-function sendMget(call: Call, byKey: Handler): void {
-  const { keys, args, requestOptions } = call;
-  const options: ReadOptions = {
-    ...requestOptions,
-    isReadOnly: true,
-    isSmallOnly: true,
-    spansSlots: !areInOneSlot(keys),
-  };
-  call.readsAgain(true);
-  call.data.update(
-    keys[0]!,
-    GET_VALUES_TRANSACTION,
-    args.slice(1),
-    options,
-    call.guarded((error, values) => {
-      const areLarge = error === undefined ? values === null : error.code === 'pair-too-large';
-      if (areLarge) sendAsCommand(call, byKey);
-      else finishSnapshot(call, byKey, error, values as RespValue);
-    }),
-  );
 }
 
 function finishSnapshot(call: Call, byKey: Handler, error: CodedError | undefined, reply: RespValue): void {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
 import { ByteWriter, bytesOf } from '../../../../src/base/bytes.ts';
-import { GET_VALUES_TRANSACTION } from '../../../../src/commands/strings/get-values.ts';
+import { EXEC_TRANSACTION, encodePlainCommand } from '../../../../src/commands/transactions/codec.ts';
 import { LARGE_BYTES } from '../../../../src/node/api/large-values.ts';
 import { Stream } from '../../../../src/node/logged/origin/stream.ts';
 import {
@@ -230,12 +230,29 @@ describe('reads across groups', () => {
     freeze(cluster, silent);
     const options = { timeoutMs: 20, isReadOnly: true, spansSlots: true };
     let code: string | undefined;
-    cluster.node('n1').update(keys[0]!, GET_VALUES_TRANSACTION, keys.map(bytesOf), options, (error) => {
+    const args = encodePlainCommand(0, 2, ['MGET', ...keys].map(bytesOf));
+    cluster.node('n1').update(keys[0]!, EXEC_TRANSACTION, args, options, (error) => {
       code = error?.code ?? 'none';
     });
     const elapsedMs = advanceUntil(cluster, () => code !== undefined);
     assert.equal(code, 'deadline-exceeded');
     assert.ok(elapsedMs <= 40, `${elapsedMs} ms`);
+  });
+
+  it('make a node of release 0.6.0 send its MGET as a command', () => {
+    const { cluster, keys } = begin({ nodes: 5 });
+    const results: unknown[] = [];
+    // With a single key, an origin that is no replica leaves the read to the leader.
+    for (const named of [keys, keys.slice(0, 1)]) {
+      const options = { isReadOnly: true, spansSlots: named.length > 1 };
+      for (const id of cluster.ids)
+        cluster.node(id).update(keys[0]!, 'values', named.map(bytesOf), options, (error, reply) => {
+          results.push(error ?? reply);
+        });
+    }
+    advanceUntil(cluster, () => results.length === 10);
+    assert.deepEqual(results, new Array(10).fill(null));
+    cluster.finish();
   });
 
   it('return values that exceed a shared reply', () => {
