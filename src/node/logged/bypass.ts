@@ -33,8 +33,8 @@ export class Bypass implements Loans {
   }
 
   /**
-   * Returns true if a read that would normally ask a leader (`readsThroughLog`) may use this node's row instead. With several
-   * replicas, that takes R=1 and a sloppy quorum, so a linearizable read never qualifies.
+   * Returns true if a read that would normally ask a leader (`readsThroughLog`) may use this node's row instead. Unless this node
+   * is the cluster's only member, that takes R=1 and a sloppy quorum, so a linearizable read never qualifies.
    */
   mayRead(lane: LoggedLane, key: ByteString, policy: Policy, { order }: RequestOptions): boolean {
     const { r, strict } = policy;
@@ -48,11 +48,12 @@ export class Bypass implements Loans {
     // A single node has every acknowledged write.
     const { context, layout } = this.#environment;
     if (context.topology.members.length === 1 && layout.groups.size === 1) return !this.#isFlushing;
+    if (strict) return false;
     const slot = slotOf(key);
     // While the partition moves, a sole replica's quorum read also waits for the new replicas.
     if (order !== undefined && lane.n === 1 && lane.plans.of(slot).targets.length > 1) return false;
     const replica = this.#members.replicaOfSlot(lane, slot);
-    if (replica === undefined || (strict && !replica.isSole)) return false;
+    if (replica === undefined) return false;
     // With R=1 and R+W>N, a write waits for all replicas, so this one has applied it. But of two replicas, W=2 is only a majority, so
     // a write is acknowledged before the follower learns that it is committed. The follower's row could miss that write, so it is read
     // only while the follower has no uncommitted entry.
