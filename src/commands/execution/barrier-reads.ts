@@ -14,7 +14,7 @@ import type { ReadBarrier } from '../../node/api/read-barrier.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { OWNER } from '../../users/account.ts';
 import { replyBytes } from '../monitoring/call-size.ts';
-import type { Call } from '../table/command.ts';
+import type { Call, Command } from '../table/command.ts';
 import { FixedInputs } from '../transactions/fixed-inputs.ts';
 import { type ExecutionContext, perform, TransactionContext } from '../transactions/perform.ts';
 import { routingKeyOf } from '../transactions/send.ts';
@@ -69,11 +69,18 @@ export function repliesBehindBarrier(
       replies,
     );
   };
-  const result = node.runBehindBarrier(routingKeyOf(call, reads), run, options);
+  const isUntouched = !reads.some(({ command }) => isAccess(command, options));
+  const own = isUntouched === (options.isUntouched === true) ? options : { ...options, isUntouched };
+  const result = node.runBehindBarrier(routingKeyOf(call, reads), run, own);
   if (result === null && replies.length === reads.length) return replies;
   statistics.keyspaceHits = keyspaceHits;
   statistics.keyspaceMisses = keyspaceMisses;
   return result instanceof CodedError ? result : undefined;
+}
+
+/** Returns true if a command counts as a use of its keys for eviction. EXISTS, TYPE and TTL never do, and TOUCH always does. */
+function isAccess({ spec, fullName }: Command, { isUntouched }: RequestOptions): boolean {
+  return spec.family === 'generic' ? fullName === 'touch' : isUntouched !== true;
 }
 
 /** Appends the replies to `replies`, up to the first that needs a request. */

@@ -149,6 +149,7 @@ export class Reads {
     const { policies, counters } = lane.node;
     const operation = updateOperation(key, policies.of(key, options.policy), 'read', [], localRead);
     const transaction = new Transaction(lane, policies, operation, 'log', { keysOf: () => [], run });
+    transaction.isUntouched = options.isUntouched === true;
     let rowBytes = 0;
     const reply = runOnSnapshot(transaction, lane.node.wall(), (state) => {
       const row = mayRead(state.key)

@@ -52,6 +52,8 @@ export class Transaction implements KeyPolicies {
   isLong = false;
   /** See `KeysView`. */
   hasWaited = false;
+  /** See `RequestOptions`. */
+  isUntouched = false;
   readonly #policies: Policies;
   readonly #operation: Operation;
   readonly #path: Path;
@@ -139,7 +141,7 @@ export class Transaction implements KeyPolicies {
   }
 
   get isPlainRead(): boolean {
-    return this.#operation.kind === 'read';
+    return this.#operation.kind === 'read' || this.isUntouched;
   }
 
   get avoidsForeignCollections(): boolean {

@@ -196,6 +196,29 @@ describe('reads of several keys behind a barrier', () => {
     cluster.finish();
   });
 
+  it('count as a use of their keys if a read of one key does', (t) => {
+    const { cluster, repliesOf } = begin();
+    const { mock } = t.mock.method(
+      cluster.node('n2').groups.environment.lane('cluster').node.accesses,
+      'touch',
+    );
+    const usesOf = (...lines: string[]): number => {
+      mock.resetCalls();
+      repliesOf(...lines);
+      return mock.callCount();
+    };
+    const uses = () => [
+      usesOf('MGET a b'),
+      usesOf('TOUCH a b'),
+      usesOf('EXISTS a b'),
+      usesOf('MULTI', 'TTL a', 'TYPE b', 'EXEC'),
+    ];
+    assert.deepEqual(uses(), [2, 2, 0, 0]);
+    repliesOf('CLIENT NO-TOUCH ON');
+    assert.deepEqual(uses(), [0, 2, 0, 0]);
+    cluster.finish();
+  });
+
   it('leave a transaction with WATCH to fail if its key has changed', () => {
     const { cluster, leader, repliesOf } = begin();
     repliesOf('WATCH a');
