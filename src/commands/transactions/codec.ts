@@ -62,7 +62,7 @@ export interface WatchedKey {
   readonly flushMark?: Timestamp;
 }
 
-/** The byte that follows a watched key. After `absentSinceMark`, the context ends with the mark; 0.5.0 ignores both. */
+/** The byte that follows a watched key. After `absentSinceMark`, the context ends with the mark. */
 const watchedStates = { absent: 0, exists: 1, absentSinceMark: 2 } as const;
 
 export interface SlotTransaction {

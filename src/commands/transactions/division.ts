@@ -24,7 +24,7 @@ import {
 import { abortedBy } from '../session/admission.ts';
 import type { QueuedCommand } from '../session/queued-commands.ts';
 import type { Call, Command } from '../table/command.ts';
-import { runsAlone, wholeDatabaseErrorOf } from './whole-database.ts';
+import { runsAlone } from './whole-database.ts';
 import { accessesAllKeys } from './whole-database-steps.ts';
 
 export const ERROR_WATCH_SLOTS: ErrorReply = crossSlotError('a transaction with WATCH');
@@ -105,12 +105,10 @@ export class Division {
     const positions = this.#positions;
     const isSole = positions.length === 1 && this.#watched.length === 0;
     if (isSole && runsAlone(call, this.#queued[positions[0]!]!)) return [...positions];
-    const commands = positions.map((at) => this.#queued[at]!);
     // A script's leader checks the keys that it does not declare.
     const hasAllKeys = positions.some((at) => accessesAllKeys(this.#commandAt(at)));
     const mixed = mixedKeysErrorOf(call, hasAllKeys ? this.#keys : this.keysOf(positions));
-    const refusal = mixed === undefined ? wholeDatabaseErrorOf(call, commands) : abortedBy(mixed);
-    if (refusal !== undefined) refuse(refusal);
+    if (mixed !== undefined) refuse(abortedBy(mixed));
     this.#span = 'all';
     return [[positions]];
   }

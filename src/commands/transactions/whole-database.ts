@@ -4,9 +4,7 @@
  */
 
 import type { RequestOptions } from '../../node/api/api.ts';
-import type { ErrorReply } from '../../resp/value.ts';
 import { databasePrefix } from '../../ring/databases.ts';
-import { errorReply } from '../error-replies.ts';
 import { hasLinearizablePolicy } from '../execution/transaction-scope.ts';
 import type { QueuedCommand } from '../session/queued-commands.ts';
 import type { Call, Command } from '../table/command.ts';
@@ -23,20 +21,7 @@ function commandOf({ context }: Call, { index }: QueuedCommand): Command {
 export function runsAlone(call: Call, queued: QueuedCommand): boolean {
   const command = commandOf(call, queued);
   if (!accessesAllKeys(command)) return false;
-  if (isFlush(command) || call.node.hasOlderMember === true) return true;
-  return !hasLinearizablePolicy(call, databasePrefix(queued.database));
-}
-
-/**
- * Returns the refusal of a transaction that a command on all keys cannot be part of.
- * @param commands its commands that access data
- */
-export function wholeDatabaseErrorOf(call: Call, commands: readonly QueuedCommand[]): ErrorReply | undefined {
-  const command = commands.map((queued) => commandOf(call, queued)).find(accessesAllKeys);
-  if (command === undefined || call.node.hasOlderMember !== true) return undefined;
-  return errorReply(
-    `TRYAGAIN ${command.fullName.toUpperCase()} cannot be part of a transaction while a node runs release 0.5.0; nothing was written; finish the upgrade`,
-  );
+  return isFlush(command) || !hasLinearizablePolicy(call, databasePrefix(queued.database));
 }
 
 /** Adds to the options of a transaction what its commands on all keys need. */

@@ -1,6 +1,6 @@
 /**
  * The update that flushes: either a plain FLUSHDB or FLUSHALL, or another update with flushes among its commands. It tells the
- * origin which mark its leader chose. A leader of 0.5.0 does not know its name, and refuses it without effect.
+ * origin which mark its leader chose.
  *
  *   name:      "flush:" | the name of the inner update, if any
  *   arguments: the origin's latest timestamp and a byte for each database | those of the inner update

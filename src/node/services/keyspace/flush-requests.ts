@@ -36,19 +36,16 @@ export class FlushRequests {
     const databases = database === undefined ? ALL_DATABASES : [database];
     const log: LogFlush = (deadline, onFlush, logged) => {
       const onMark = (mark: Timestamp): void => onFlush({ mark, databases }, false);
-      const withPauses = (): void => lane.groups.flush(database, deadline, onMark, logged);
-      // The leader may know of a member of the previous release that this node does not.
-      const ended: FlushDone = (error) => (error?.code === 'unsupported' ? withPauses() : logged(error));
       const commit: CommitFlush = (committed) =>
         this.#commit(databases, options.timeoutMs === undefined ? undefined : deadline, committed);
-      if (!this.#isTransaction(options.policy)) withPauses();
+      if (!this.#isTransaction(options.policy)) lane.groups.flush(database, deadline, onMark, logged);
       else if (lane.topology.hasSites && lane.node.policies.linearizable !== 'all')
-        lane.groups.flush(database, deadline, onMark, ended, commit);
+        lane.groups.flush(database, deadline, onMark, logged, commit);
       else
         commit((mark) => {
           if (!(mark instanceof CodedError))
             onFlush({ mark, databases }, lane.node.policies.linearizable === 'all');
-          ended(mark instanceof CodedError ? mark : undefined);
+          logged(mark instanceof CodedError ? mark : undefined);
         });
     };
     this.#start(log, options, done);
@@ -56,15 +53,13 @@ export class FlushRequests {
 
   /**
    * Returns true if a plain flush runs as a transaction, which needs a majority of every group that has keys of its database.
-   * Linearizable keys always get that, unless a leader might not know the request. The other logged keys get it while it can
-   * succeed, and the rest do not use the logs.
+   * Linearizable keys always get that. The other logged keys get it while it can succeed, and the rest do not use the logs.
    */
   #isTransaction(override: Policy | undefined): boolean {
     const { topology, groups, n } = this.#lane;
-    const { links, policies } = this.#lane.node;
+    const { policies } = this.#lane.node;
     // Only a transaction has a record in the change feed.
     if (policies.feed.isOn) return true;
-    if (links.hasOlderMember) return false;
     if (override === undefined ? policies.linearizable !== 'none' : isLinearizablePolicy(override, n))
       return true;
     return (
@@ -108,7 +103,7 @@ export class FlushRequests {
           result = [inner, progress];
           if (flush !== undefined) onFlush(flush, this.#lane.node.policies.linearizable === 'all');
         }
-        logged(error?.code === 'unsupported' ? errorOlderMember : error);
+        logged(error);
       });
     this.#start(log, options, (error) =>
       error === undefined ? done(undefined, ...result) : done(error, null, undefined),
@@ -140,12 +135,6 @@ export class FlushRequests {
     new ClusterFlush(lane, log, most, least, deadline, done).start();
   }
 }
-
-const errorOlderMember = new CodedError(
-  'deadline-exceeded',
-  'fail',
-  'a flush cannot be part of a transaction while a node runs release 0.5.0; nothing was written; finish the upgrade',
-);
 
 /** The error of an update speaks of a key. */
 function flushErrorOf({ code, outcome, message }: CodedError): CodedError {

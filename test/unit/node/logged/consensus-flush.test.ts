@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { policyFor } from '../../../../src/policy/policy.ts';
 import { updatesWithEdit } from '../../../support/edit-hash.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { cutBetween, deliverOne, freeze, outcomeOf, replyOf } from '../../../support/pumped-faults.ts';
@@ -31,11 +32,13 @@ function missedFlush() {
   return { cluster, key };
 }
 
-/** In a rolling upgrade, a flush of several groups from n4 has paused the counter's group, and its further frames wait. */
+/** A flush under a leaderless policy is no transaction, and pauses the groups. */
+const withPauses = { policy: { ...policyFor('PC/EC', 3), leaderless: true } };
+
+/** A flush of several groups from n4 has paused the counter's group, and its further frames wait. */
 function pausedFlush() {
   const { cluster, key } = counter(4);
-  for (const id of ['n2', 'n4']) cluster.node(id).groups.environment.context.links.clusterVersion = 9;
-  const flush = cluster.flush('n4');
+  const flush = cluster.flush('n4', withPauses);
   while (replicaOf(cluster, 'n1', key).state.pauses.size === 0) assert.ok(deliverOne(cluster));
   for (const id of ['n1', 'n2', 'n3']) cluster.hold('n4', id);
   return { cluster, key, flush };
@@ -90,7 +93,7 @@ describe('a write that arrives between the pause of a flush and its mark', () =>
   it('does not also wait for a flush that begins meanwhile', () => {
     const { cluster, key, flush } = pausedFlush();
     const count = cluster.update('n1', key, 'incr');
-    const next = cluster.flush('n2');
+    const next = cluster.flush('n2', withPauses);
     cluster.release('n4', 'n2');
     cluster.release('n4', 'n3');
     cluster.advance(20, 5);

@@ -183,25 +183,6 @@ describe('a transaction with a flush', () => {
     assert.equal(client.askAndWait('GET a'), '$1|1|');
   });
 
-  it('is refused while a member may run the previous release, unlike a plain flush', () => {
-    const { cluster, client } = begin(5, 0);
-    cluster.node('n5').groups.environment.context.links.clusterVersion = 9;
-    client.askAndWait('MSET a 1 b 2');
-    assert.match(exec(client, 'FLUSHDB', 'SET c 3'), /^-TRYAGAIN FLUSHDB .*0\.5\.0; nothing was written/);
-    assert.equal(exec(client, 'DBSIZE'), '*1|:2|');
-    assert.equal(client.askAndWait('FLUSHDB', 'DBSIZE'), ':0|');
-  });
-
-  it('is refused too if only its leader has yet to learn that none does, and a plain flush then pauses the groups', () => {
-    const { cluster, client } = begin(5, 0);
-    for (const id of ['n1', 'n2', 'n3', 'n4'])
-      cluster.node(id).groups.environment.context.links.clusterVersion = 9;
-    client.askAndWait('MSET a 1 b 2');
-    assert.match(exec(client, 'FLUSHDB', 'SET c 3'), /^-TRYAGAIN .*0\.5\.0; nothing was written/);
-    assert.equal(client.askAndWait('DBSIZE'), ':2|');
-    assert.equal(client.askAndWait('FLUSHDB', 'DBSIZE'), ':0|');
-  });
-
   it('runs at a node that has restarted while a member is down', () => {
     const { cluster } = begin(5, 0);
     cluster.kill('n1');
