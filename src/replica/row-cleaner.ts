@@ -43,9 +43,8 @@ export class RowCleaner {
   cleanUp(entries: readonly { key: RowKey; value: Row }[], expiredBefore: number): number {
     let cleaned = 0;
     for (const { key, value } of entries) {
-      // Do not delete on the basis of a flush mark that is not durable yet.
-      const isFlushed = this.#pipeline.isFlushDurable && this.#reader.isFlushed(key, value);
-      const dead = isFlushed || this.#horizons.isPast(rowKeySlot(key), value);
+      const dead =
+        this.#pipeline.flushes.coversDurably(key, value) || this.#horizons.isPast(rowKeySlot(key), value);
       if ((!dead && !isExpired(value, expiredBefore)) || this.#pipeline.writeBatchOf(key) !== undefined)
         continue;
       const current = peekStored(this.#storage, key);

@@ -95,8 +95,9 @@ export class RowMerger {
     }
     if (this.#reader.isFlushed(rowKey, row)) {
       // The row predates a flush, so the flush mark supersedes it.
-      if (pipeline.isFlushDurable) waiter?.stored(undefined);
-      else pipeline.waitFor(pipeline.writeBatchOfFlush(), waiter);
+      const writeBatch = pipeline.flushes.pendingWriteBatch();
+      if (writeBatch === undefined) waiter?.stored(undefined);
+      else pipeline.waitFor(writeBatch, waiter);
       return;
     }
     const slot = rowKeySlot(rowKey);
@@ -310,7 +311,7 @@ export class RowMerger {
       return true;
     }
     // Do not delete on the basis of a flush mark that is not durable yet.
-    if (!this.#pipeline.isFlushDurable) return false;
+    if (!this.#pipeline.flushes.isDurable) return false;
     this.rowsReplaced++;
     this.#pipeline.addBlindWrite(rowKey, undefined);
     this.#pipeline.schedule();

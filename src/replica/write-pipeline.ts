@@ -11,14 +11,14 @@ import type { ByteString } from '../base/bytes.ts';
 import { CodedError, caught } from '../base/errors.ts';
 import type { StorageSnapshot, StorageWrite } from '../ports/storage.ts';
 import { isHeadKey, type RowKey, rowKeySlot } from '../rows/key.ts';
-import type { Row, Timestamp } from '../rows/row.ts';
+import type { Row } from '../rows/row.ts';
 import { DataSize } from './data-size.ts';
-import { FlushMarks } from './flush-marks.ts';
 import { MetadataStore } from './metadata-store.ts';
 import { RecentLookups } from './recent-lookups.ts';
 import type { ReplicaOptions } from './replica-options.ts';
 import { SlotAdmission } from './slot-admission.ts';
 import { SlotChanges } from './slot-changes.ts';
+import { StoredFlushMarks } from './stored-flush-marks.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
 import {
   emptyWriteBatch,
@@ -29,19 +29,12 @@ import {
 } from './write-batch.ts';
 import { WriteTime } from './write-time.ts';
 
-/**
- * Where the current flush marks are: in storage, in a write batch that is open or in flight, or only in memory because
- * they were just raised or their write batch failed.
- */
-type FlushState = 'durable' | WriteBatch | 'unwritten';
-
 export function fullError(): CodedError {
   return new CodedError('overloaded', 'fail', 'storage cannot keep up; nothing was written');
 }
 
 export class WritePipeline {
-  /** The flush marks. Raised only by `flushUpTo`. */
-  readonly flushes: FlushMarks = new FlushMarks();
+  readonly flushes: StoredFlushMarks = new StoredFlushMarks(this);
   readonly lookups: RecentLookups = new RecentLookups();
   /** It omits the clean-up of dead, expired and damaged rows, which no reader has been given. */
   readonly changes: SlotChanges = new SlotChanges();
@@ -55,7 +48,6 @@ export class WritePipeline {
   readonly #admission: SlotAdmission = new SlotAdmission();
   #open: WriteBatch = emptyWriteBatch();
   #inFlight: WriteBatch | undefined = undefined;
-  #flushState: FlushState = 'durable';
   #failure: CodedError | undefined = undefined;
   #isLastBatchLost = false;
   #isDeferring = false;
@@ -155,38 +147,11 @@ export class WritePipeline {
     else this.waitFor(last, { stored: proceed });
   }
 
-  // Flush marks.
-
-  /** True if a restart would find the current flush marks. */
-  get isFlushDurable(): boolean {
-    return this.#flushState === 'durable';
-  }
-
-  /** See `Replica.flushUpTo`. */
-  flushUpTo(timestamp: Timestamp, waiter: StoredWaiter | undefined, database: number | undefined): void {
-    if (this.flushes.raise(timestamp, database)) {
-      this.#flushState = 'unwritten';
-      this.lookups.clear();
-      this.changes.recordAll();
-      this.size.flushed(database);
-    }
-    if (this.isFlushDurable) {
-      waiter?.stored(undefined);
-      return;
-    }
-    const writeBatch = this.writeBatchOfFlush();
-    if (waiter !== undefined) writeBatch.waiters.push(waiter);
-  }
-
-  /** Returns the write batch that carries the flush marks, adding them again if the last attempt failed. */
-  writeBatchOfFlush(): WriteBatch {
-    assert(this.#flushState !== 'durable', 'only flush marks that are not durable need a write batch');
-    if (this.#flushState !== 'unwritten') return this.#flushState;
-    const writeBatch = this.#open;
-    this.#flushState = writeBatch;
-    writeBatch.blindWrites.push(...this.flushes.toWrites());
-    this.schedule();
-    return writeBatch;
+  /** Called when the rows of a database, or of all, have been flushed. */
+  flushed(database: number | undefined): void {
+    this.lookups.clear();
+    this.changes.recordAll();
+    this.size.flushed(database);
   }
 
   // Submitting a write batch.
@@ -301,7 +266,7 @@ export class WritePipeline {
       this.#failure = error;
       this.#options.log.write('alarm', 'storage-failed', { message: error.message });
     }
-    if (this.#flushState === writeBatch) this.#flushState = error === undefined ? 'durable' : 'unwritten';
+    this.flushes.committed(writeBatch, error === undefined);
     for (const waiter of writeBatch.waiters) waiter.stored(error);
     if (!isWriteBatchEmpty(this.#open) && !this.#open.isDeferred) this.#options.wake();
   }

@@ -6,11 +6,13 @@
 import { CodedError } from '../../base/errors.ts';
 import { ROW_HEADER_BYTES } from '../../rows/row.ts';
 import type { MessageHandler } from '../../wire/messages.ts';
+import { checkFlushMark, learnFlushMark } from '../cluster/identity/peer-flush-marks.ts';
 import type { FamilyHandler } from '../cluster/peers/handler.ts';
 import type { Link } from '../cluster/peers/links.ts';
 import { QuorumResponder } from '../leaderless/quorum/quorum-responder.ts';
 import { ForwardedRequests } from '../requests/forwarded-requests.ts';
-import { checkFlushMark, KeyspaceResponder } from '../services/keyspace/keyspace-responder.ts';
+import { answerFlush } from '../services/keyspace/cluster-flush.ts';
+import { KeyspaceResponder } from '../services/keyspace/keyspace-responder.ts';
 import type { LocalScans } from '../services/keyspace/local-scans.ts';
 import type { NodeLane } from './lane.ts';
 import type { Lanes } from './lanes.ts';
@@ -62,7 +64,7 @@ function laneInbox(
 
     // Heartbeats.
     ping(link, sequence, _wall, flushedUpTo, gossip) {
-      keyspace.learnFlushMark(flushedUpTo);
+      learnFlushMark(node, flushedUpTo);
       links.pinged(link, sequence, gossip, node.now(), node.wall());
     },
     pong: (link, sequence, wall, gossip) => links.pong(link, sequence, wall, gossip, node.now(), node.wall()),
@@ -75,7 +77,7 @@ function laneInbox(
     scan: keyspace.scan.bind(keyspace),
     count: keyspace.count.bind(keyspace),
     survey: keyspace.survey.bind(keyspace),
-    flushedUpTo: keyspace.flushedUpTo.bind(keyspace),
+    flushedUpTo: (link, id, timestamp, database) => answerFlush(node, link, id, timestamp, database),
 
     // Replies.
     readEqual: (link, id) => inFlight.get(id)?.readEqual(link.member.id),

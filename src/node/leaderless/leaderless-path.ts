@@ -53,7 +53,9 @@ export class LeaderlessPath {
 
   /** The read is urgent, because the leader keeps keys locked until it ends. */
   readRow({ rowKey, plan, policy, deadline }: ReadRequest, done: ReadDone): void {
-    new QuorumRead(this.#lane, { rowKey, plan, policy, deadline, isUrgent: true }, done).start();
+    // This node may know of a flush that the replicas had not applied when they answered.
+    const onRow: ReadDone = (error, row) => done(error, this.#lane.node.replica.unlessFlushed(rowKey, row));
+    new QuorumRead(this.#lane, { rowKey, plan, policy, deadline, isUrgent: true }, onRow).start();
   }
 
   writeRow(request: WriteRequest, done: WriteDone): void {

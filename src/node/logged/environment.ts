@@ -7,6 +7,7 @@ import type { Ballot } from '../../log/messages.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import type { FlushMark } from '../../replica/flush-marks.ts';
 import type { LaneScope } from '../../wire/messages.ts';
 import type { UpdateDone, UpdateReply } from '../api/api.ts';
 import type { Operation } from '../execution/operation.ts';
@@ -50,8 +51,6 @@ export const DECLINED = -1;
 /** A loan that the wide leader has stopped using. The delivery that names it contains the last rows that were written under it. */
 export type ReturnedLoan = readonly [loanKey: LoanKey, id: number];
 
-type KnownFlushes = readonly { readonly database?: number | undefined; readonly mark: ByteString }[];
-
 /** The requests that groups and origins send to a leader. `leader/control.ts` executes them. */
 export type Control =
   /**
@@ -82,7 +81,7 @@ export type Control =
       /** A random number, by which a delivery can return these loans. */
       readonly id?: number | undefined;
       /** The flushes that the wide leader knows. If it is set, the owner also returns rows, which saves a `fetch`. */
-      readonly flushes?: KnownFlushes | undefined;
+      readonly flushes?: readonly FlushMark[] | undefined;
       /** So many of the last partitions are borrowed ahead. The owner declines those for which it would have to wait. */
       readonly ahead?: number | undefined;
     }
@@ -105,7 +104,7 @@ export type Control =
       readonly isCopy: boolean;
       readonly returned?: readonly ReturnedLoan[] | undefined;
       /** The sender's flush marks, if one of its transactions has flushed a partition of the recipient. */
-      readonly flushes?: KnownFlushes | undefined;
+      readonly flushes?: readonly FlushMark[] | undefined;
       /** The time of the sender's log, if it returns loans while the change feed is on. The owner's later records must follow it. */
       readonly time?: HlcReading | undefined;
     }
@@ -117,7 +116,7 @@ export type Control =
       readonly type: 'fetch';
       readonly index: number;
       readonly epoch: number;
-      readonly flushes: KnownFlushes;
+      readonly flushes: readonly FlushMark[];
     }
   /**
    * Group `to` is about to take over partitions, and waits until their previous owner has stopped serving them and has delivered

@@ -79,7 +79,7 @@ describe('high-water marks of slots', () => {
         replica.holdsNothingAbove(key, clock),
       );
     assert.deepEqual(answers(), [false, false, true, true, true]);
-    replica.flushUpTo(at(7, 0), undefined);
+    replica.flushes.raise(at(7, 0));
     assert.deepEqual(answers(), [false, false, false, false, true]);
     assert.equal(restarted.holdsNothingAbove(key, at(8, 0)), false);
   });

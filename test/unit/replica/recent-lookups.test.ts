@@ -78,10 +78,7 @@ it('a replica stores the same rows with and without cached lookups', async () =>
             replica.merge(key, row, undefined, 'sync', baseOf(actor, count));
           if (kind === 'drop') replica.dropRows([{ key, timestamp }], undefined);
           if (kind === 'flush')
-            replica.flushUpTo(
-              encodeTimestamp({ time: 10 * count, logical: 0, actor, counter: 0 }),
-              undefined,
-            );
+            replica.flushes.raise(encodeTimestamp({ time: 10 * count, logical: 0, actor, counter: 0 }));
           if (kind === 'submit' || kind === 'store') replica.commit();
           const isEnded = kind === 'complete' || kind === 'fail' || kind === 'store';
           if (isEnded && storage.pending.length > 0) storage.complete(kind === 'fail' ? full : undefined);

@@ -98,7 +98,7 @@ function newFixture(storage: ManualStorage = new ManualStorage(false)): ReplicaF
     },
     raise(time) {
       const waiter = new Stored();
-      fixture.replica.flushUpTo(timestampAt(time), waiter);
+      fixture.replica.flushes.raise(timestampAt(time), undefined, waiter);
       return waiter;
     },
   };

@@ -3,18 +3,18 @@
  * a sender keeps no state and may restart at any point.
  */
 
-import type { ByteReader, ByteString } from '../../../base/bytes.ts';
+import { type ByteReader, type ByteString, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { observeTimestamp } from '../../../node/cluster/identity/timestamps.ts';
 import type { Link } from '../../../node/cluster/peers/links.ts';
 import type { MigrationContext } from '../../../node/services/migration/migration.ts';
 import { PAGE_BYTES, type Storage, type StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { isLaterFlush, readFlushMarks, writeFlushMarks } from '../../../replica/flush-marks.ts';
-import { databaseOf } from '../../../ring/databases.ts';
+import { type FlushMark, FlushMarks, flushMark, readFlushMarks } from '../../../replica/flush-marks.ts';
+import { databaseOf, databaseSlot } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import { rowKeySlot } from '../../../rows/key.ts';
-import { TIMESTAMP_BYTES, type Timestamp } from '../../../rows/row.ts';
+import { TIMESTAMP_BYTES } from '../../../rows/row.ts';
 import { writeFamilyHeader } from '../../../wire/messages.ts';
 import { UPGRADE_FETCH, UPGRADE_PAGE } from '../messages.ts';
 import { ENTRY_RANGES, EntryDecoder, type SlotRecord, supersedes } from './slot-records.ts';
@@ -100,8 +100,7 @@ export class RecordExchange {
       if (writer === undefined) return;
       writeFamilyHeader(writer, UPGRADE_PAGE, id);
       writer.raw(identity.highest());
-      writer.raw(replica.flushes.least);
-      writeFlushMarks(writer, replica.flushes.above);
+      replica.flushes.write(writer);
       writer.u32(entries.length);
       for (const { key, value } of entries) {
         writer.text(key);
@@ -112,17 +111,16 @@ export class RecordExchange {
 
   onPage(link: Link, id: number, reader: ByteReader): void {
     observeTimestamp(this.#context, reader.raw(TIMESTAMP_BYTES));
-    this.#adoptFlush(reader.raw(TIMESTAMP_BYTES));
-    for (const { timestamp, database } of readFlushMarks(reader)) this.#adoptFlush(timestamp, database);
+    this.#adoptFlushes([flushMark(reader.raw(TIMESTAMP_BYTES), undefined), ...readFlushMarks(reader)]);
     const entries: StorageEntry[] = [];
     for (let left = reader.u32(); left > 0; left--)
       entries.push({ key: reader.text(), value: reader.blob() });
     this.#addPage(link.member.id, id, entries);
   }
 
-  #adoptFlush(timestamp: Timestamp, database?: number): void {
-    this.#context.identity.observe(timestamp);
-    this.#context.replica.flushUpTo(timestamp, undefined, database);
+  #adoptFlushes(marks: readonly FlushMark[]): void {
+    for (const { mark } of marks) this.#context.identity.observe(bytesOf(mark));
+    this.#context.replica.flushes.add(marks);
   }
 
   #addPage(member: NodeId, id: number, entries: readonly StorageEntry[]): void {
@@ -149,7 +147,7 @@ export class RecordExchange {
   }
 
   #add(name: string, record: SlotRecord): void {
-    for (const { timestamp, database } of record.flushes) this.#adoptFlush(timestamp, database);
+    this.#adoptFlushes(record.flushes);
     if (supersedes(record, this.#highest.get(name))) this.#highest.set(name, record);
   }
 
@@ -161,11 +159,12 @@ export class RecordExchange {
     const { self, topology, replica } = this.#context;
     const slotsPerPartition = SLOT_COUNT / topology.partitionCount;
     return [...this.#highest.values()].flatMap(({ slot, flushes, rows }) => {
-      const later = replica.flushes.ofSlot(slot).filter((mark) => isLaterFlush(mark, flushes));
+      const known = FlushMarks.from(flushes);
+      const isOutdated = (key: ByteString, database = databaseOf(key, 2)): boolean =>
+        (database === 0 || databaseSlot(database) === slot) && replica.flushes.isAbove(key, known.of(key));
       return rows.filter(
         ({ key }) =>
-          topology.isHolder(Math.floor(rowKeySlot(key) / slotsPerPartition), self) &&
-          !later.some(({ database }) => database === databaseOf(key, 2)),
+          topology.isHolder(Math.floor(rowKeySlot(key) / slotsPerPartition), self) && !isOutdated(key),
       );
     });
   }

@@ -86,8 +86,7 @@ export function losesToFuture(context: TimestampContext, rowKey: RowKey, row: Ro
   const isJustRaised = context.now() - identity.offsetRaisedAt < limits.requestTimeoutMs;
   if (!isJustRaised && clockSetBackMs(context) === 0) return false;
   try {
-    const current = replica.current(rowKey);
-    const currentTime = current === undefined ? timestampTime(replica.flushes.of(rowKey)) : rowTime(current);
+    const currentTime = timestampTime(replica.timestampOf(rowKey, replica.current(rowKey)));
     return currentTime > rowTime(row) + limits.clockOffsetMaxMs;
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;

@@ -152,8 +152,7 @@ export class CollectionCache {
 export class CachedCollection {
   readonly rowKey: RowKey;
   readonly collection: Collection;
-  /** The count of flush mark changes when the entry was created. */
-  readonly flushes: number;
+  readonly #isFlushed: () => boolean;
   /**
    * The timestamp of the head row whose parts are known to be all present; undefined until that is verified.
    */
@@ -187,10 +186,16 @@ export class CachedCollection {
   /** Callbacks for when loading the local parts succeeds or fails; undefined once it has. */
   waiting: ((error: CodedError | undefined) => void)[] | undefined = [];
 
-  constructor(rowKey: RowKey, collection: Collection, flushes: number) {
+  /** @param isFlushed tells whether there has been a flush since the entry was created */
+  constructor(rowKey: RowKey, collection: Collection, isFlushed: () => boolean) {
     this.rowKey = rowKey;
     this.collection = collection;
-    this.flushes = flushes;
+    this.#isFlushed = isFlushed;
+  }
+
+  /** True if the index cannot be brought up to date, and must be loaded again. */
+  get isObsolete(): boolean {
+    return this.#isFlushed() || this.collection.isLost;
   }
 
   get heapBytes(): number {

@@ -71,12 +71,10 @@ export class IndexViews {
   /** Returns true if `#matches` would find nothing to do, except to renew the index's place in the cache, as a recent read has. */
   #isUnchanged(cached: CachedCollection, row: Row): boolean {
     const { collection, timestamp } = cached;
-    const { replica, now } = this.#lane().node;
+    const { now } = this.#lane().node;
     if (timestamp === undefined || compareRowTimestamp(row, timestamp) !== 0) return false;
-    if (cached.changed.size > 0 || cached.damaged.size > 0 || cached.flushes !== replica.flushes.changes)
-      return false;
-    if (cached.waiting !== undefined || cached.isRemote || collection.isLost || collection.mayLackParts)
-      return false;
+    if (cached.changed.size > 0 || cached.damaged.size > 0 || cached.isObsolete) return false;
+    if (cached.waiting !== undefined || cached.isRemote || collection.mayLackParts) return false;
     // The last test also finds uncommitted changes.
     return (
       now() - cached.readAt < renewalMs && collection.expireAt === 0 && !collection.mayHaveExpiringValues

@@ -309,8 +309,7 @@ export class OpenCollections implements Collections {
     const { replica, wall } = this.#lane().node;
     if (!this.#cache.has(cached)) return false;
     this.#cache.delete(rowKey);
-    if (cached.flushes !== replica.flushes.changes || head.row === undefined || collection.isLost)
-      return false;
+    if (cached.isObsolete || head.row === undefined) return false;
     // The fetched rows may include some of an entry that another ballot has superseded.
     if (cached.isRemote && cached.pending !== pending) return false;
     // A restarted batch may have left uncommitted changes.
@@ -435,7 +434,7 @@ export class OpenCollections implements Collections {
     const { plans } = this.#lane();
     const { limits, replica, wall } = this.#lane().node;
     const collection = new Collection(versions, wall(), replica.flushes.of(rowKey), limits.parts);
-    const cached = new CachedCollection(rowKey, collection, replica.flushes.changes);
+    const cached = new CachedCollection(rowKey, collection, replica.flushes.watch());
     cached.pending = pending;
     cached.isRemote = pending !== undefined && !plans.of(rowKeySlot(rowKey)).selfIsTarget;
     this.#readParts(cached);

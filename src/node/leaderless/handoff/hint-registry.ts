@@ -424,8 +424,7 @@ export class HintRegistry {
     const isEarly =
       row !== undefined && !isFullHint(value) && isSiblingsRow(row) && this.#replica.isInFlight(rowKey);
     if (isEarly) return undefined;
-    if (row !== undefined && !(this.#replica.isFlushDurable && this.#replica.isFlushed(rowKey, row)))
-      return row;
+    if (row !== undefined && !this.#replica.flushes.coversDurably(rowKey, row)) return row;
     // A damaged hint is kept, since it may be the only copy of its row: see
     // `src/node/leaderless/handoff/hint-repair.ts`.
     if (row !== undefined || !isFullHint(value)) this.delete(id, rowKey);

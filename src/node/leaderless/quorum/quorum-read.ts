@@ -57,6 +57,7 @@ import {
   writeReadRepair,
   writeWrite,
 } from '../../../wire/messages.ts';
+import { adoptFlushMark } from '../../cluster/identity/peer-flush-marks.ts';
 import {
   isTooFarAhead,
   observeRow,
@@ -438,9 +439,7 @@ export class QuorumRead extends InFlightRequest {
   }
 
   override readFlushedUpTo(peer: NodeId, timestamp: Timestamp): void {
-    if (!isTooFarAhead(this.#lane.node, timestamp)) {
-      this.#lane.node.replica.flushUpTo(timestamp, undefined, databaseOf(this.#rowKey, 2));
-    }
+    adoptFlushMark(this.#lane.node, timestamp, databaseOf(this.#rowKey, 2));
     this.#onReply(peer, timestamp, undefined);
   }
 
@@ -543,15 +542,11 @@ export class QuorumRead extends InFlightRequest {
       else this.refusedBy(lane.node.self, error.code);
     };
     const waiter = isAwaited ? { stored } : undefined;
+    if (row === undefined) return adoptFlushMark(lane.node, timestamp, databaseOf(this.#rowKey, 2), waiter);
     // Observe again: a timestamp that was too far ahead on arrival may be acceptable now, and every stored row
     // must advance the HLC.
-    if (row === undefined) {
-      observeTimestamp(lane.node, timestamp);
-      lane.node.replica.flushUpTo(timestamp, waiter, databaseOf(this.#rowKey, 2));
-    } else {
-      observeRow(lane.node, row);
-      mergeReadRepair(lane.node.replica, this.#rowKey, row, this.#horizon, waiter);
-    }
+    observeRow(lane.node, row);
+    mergeReadRepair(lane.node.replica, this.#rowKey, row, this.#horizon, waiter);
     return true;
   }
 

@@ -3,7 +3,6 @@
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { type Policy, quorumOf } from '../../../policy/policy.ts';
-import { rowTimestamp } from '../../../rows/row.ts';
 import type { ListingRequests } from '../../api/api.ts';
 import { Prefetch } from '../../execution/admission/prefetch.ts';
 import type { Lookup, Recheck, RowSource } from '../../execution/batches/ports.ts';
@@ -102,7 +101,7 @@ export class QuorumSource implements RowSource<QueuedUpdate, LeaderlessLane> {
     try {
       const row = replica.peek(rowKey);
       state.row = row;
-      state.timestamp = row === undefined ? replica.flushes.of(rowKey) : rowTimestamp(row);
+      state.timestamp = replica.timestampOf(rowKey, row);
       state.lacksReplica = !isAuthoritative(this.#lane, this.#slot);
       return true;
     } catch (error) {

@@ -5,7 +5,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { CodedError } from '../../../base/errors.ts';
-import type { FlushMark } from '../../../replica/flush-marks.ts';
+import { ALL_DATABASES, databaseSlot } from '../../../ring/databases.ts';
 import { type RowKey, rowKeyUserKey } from '../../../rows/key.ts';
 import type { UpdateReply, WriteProgress } from '../../api/api.ts';
 import { Batch } from '../../execution/batches/batch.ts';
@@ -47,8 +47,8 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
   /** In order of arrival, including those of the running batch. */
   #updates: QueuedUpdate[] = [];
   #batch: Batch<QueuedUpdate, LeaderlessLane> | undefined = undefined;
-  /** The slot's flush marks when that batch began. */
-  #flushes: readonly FlushMark[] = [];
+  /** Tells whether a database of the slot has been flushed since that batch began. */
+  #isFlushed: () => boolean = () => false;
   /** `Loans.lastLoanEndOf` at that time. */
   #loanEnd = 0;
 
@@ -85,7 +85,8 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
       this.#scheduleNext();
       return;
     }
-    this.#flushes = lane.node.replica.flushes.ofSlot(this.#slot);
+    const databases = ALL_DATABASES.filter((each) => each === 0 || databaseSlot(each) === this.#slot);
+    this.#isFlushed = lane.node.replica.flushes.watch(databases);
     this.#loanEnd = lane.groups.bypass.lastLoanEndOf(lane, this.#slot);
     // The whole slot waits for any batch, so a faster kind would gain nothing.
     this.#batch = new Batch<QueuedUpdate, LeaderlessLane>(this, lane, 'long');
@@ -169,7 +170,7 @@ export class SlotQueue implements BatchOwner<QueuedUpdate, LeaderlessLane>, Dead
   /** After a flush, some keys were read before it and others possibly after. An update that has failed writes nothing. */
   isCurrent({ jobs }: UpdateBatch): boolean {
     const overlapping = jobs.filter((update) => update.result?.error === undefined && this.#needsLog(update));
-    return overlapping.length === 0 && !this.#lane.node.replica.flushes.isAbove(this.#slot, this.#flushes);
+    return overlapping.length === 0 && !this.#isFlushed();
   }
 
   finish({ jobs }: UpdateBatch, error: CodedError | undefined): void {

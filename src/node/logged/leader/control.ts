@@ -11,7 +11,8 @@ import { BYTES_EMPTY, ByteReader, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { encodeTimestamp, type Timestamp } from '../../../rows/row.ts';
+import { type FlushMark, flushMark } from '../../../replica/flush-marks.ts';
+import { encodeTimestamp } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
 import { nextTimestamp, observeTime, observeTimestamp } from '../../cluster/identity/timestamps.ts';
@@ -102,8 +103,7 @@ export function* runControl(
         observe(context, control.time);
         state.advanceTo(control.time);
       }
-      for (const { mark, database } of control.flushes ?? [])
-        if (state.flushes.wouldRaise(bytesOf(mark), database)) logFlush(leader, bytesOf(mark), database);
+      for (const mark of control.flushes ?? []) if (state.flushes.lacks(mark)) logFlush(leader, mark);
       draft.write(received, control.isCopy ? 'copied' : 'delivered');
       const returned = leader.executor.ownership.lender.loanKeysReturnedBy(control.returned ?? []);
       if (returned.length > 0) draft.change({ type: 'reclaim', units: returned });
@@ -148,14 +148,14 @@ export function* runControl(
       const pause = state.pauses.get(control.id);
       draft.change({ type: 'resume', id: control.id });
       if (control.mark === undefined) return 0;
-      const time = logFlush(leader, bytesOf(control.mark), control.database);
+      const time = logFlush(leader, flushMark(bytesOf(control.mark), control.database));
       // The flush is ordered only if the pause has lasted until now, and the mark is above all that the group wrote before.
       return Number(pause !== undefined && compareMarks(time, pause.time) > 0);
     }
     case 'flush': {
       observeTimestamp(context, bytesOf(control.above));
       const mark = encodeTimestamp(nextTimestamp(context, 'flushed'));
-      logFlush(leader, mark, control.database);
+      logFlush(leader, flushMark(mark, control.database));
       return mark;
     }
     default:
@@ -173,14 +173,10 @@ function observe(context: GroupsContext, time: HlcReading): void {
     throw new CodedError('clock-offset', 'fail', 'a timestamp is too far ahead of the clock of a leader');
 }
 
-function logFlush(
-  { draft, executor }: ControlledLeader,
-  mark: Timestamp,
-  database: number | undefined,
-): HlcReading {
-  const time = timeOfMark(mark);
+function logFlush({ draft, executor }: ControlledLeader, flush: FlushMark): HlcReading {
+  const time = timeOfMark(bytesOf(flush.mark));
   observe(draft.environment.context, time);
-  draft.flush(mark, database);
+  draft.flush(flush);
   executor.invalidate();
   return time;
 }

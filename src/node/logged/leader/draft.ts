@@ -4,12 +4,13 @@
  */
 
 import { assert } from '../../../base/assert.ts';
-import { byteString } from '../../../base/bytes.ts';
+import { bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
+import type { FlushMark } from '../../../replica/flush-marks.ts';
 import { isFeedRowKey } from '../../../rows/feed-rows.ts';
 import { isHeadKey, rowKeySlot } from '../../../rows/key.ts';
-import { compareRowTimestamps, type Row, type Timestamp } from '../../../rows/row.ts';
+import { compareRowTimestamps, type Row } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { clockSetBackMs } from '../../cluster/identity/timestamps.ts';
@@ -136,9 +137,9 @@ export class Draft {
    * Logs a flush mark. If this node does not have the mark yet, it gets it when the entry commits. The leader executes nothing until
    * then (`GroupState.isCurrentAt`), because its jobs would still see the flushed keys.
    */
-  flush(mark: Timestamp, database: number | undefined): void {
-    this.state.advanceTo(timeOfMark(mark));
-    this.change({ type: 'flush', database, mark: byteString(mark) });
+  flush(flush: FlushMark): void {
+    this.state.advanceTo(timeOfMark(bytesOf(flush.mark)));
+    this.change(flush);
   }
 
   /** Queues a delivery without rows, which carries the flush marks to an owner. The owner's loans end only after it. */

@@ -7,7 +7,7 @@
 import { CodedError } from '../../../base/errors.ts';
 import { isLoggedPolicy, type Policy } from '../../../policy/policy.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
-import { type Row, rowTimestamp } from '../../../rows/row.ts';
+import type { Row } from '../../../rows/row.ts';
 import type { ReadDone } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import type { Lane } from '../../cluster/sites/lane.ts';
@@ -37,7 +37,7 @@ function setRow(
 ): void {
   const row = withPending(replica, state.rowKey, stored, pending);
   state.row = row;
-  state.timestamp = row === undefined ? replica.flushes.of(state.rowKey) : rowTimestamp(row);
+  state.timestamp = replica.timestampOf(state.rowKey, row);
 }
 
 /**
@@ -271,11 +271,9 @@ function readMajority(
     policy: majorityPolicy(lane, r),
     deadline,
   };
-  lane.quorums.readRow(request, (error, row) => {
-    // This node may know of a flush that the replicas had not applied when they answered.
-    const stored = row !== undefined && lane.node.replica.isFlushed(rowKey, row) ? undefined : row;
-    done(error, withPending(lane.node.replica, rowKey, stored, pending));
-  });
+  lane.quorums.readRow(request, (error, row) =>
+    done(error, withPending(lane.node.replica, rowKey, row, pending)),
+  );
 }
 
 /** Loads all parts of a large collection, or sets its error. */

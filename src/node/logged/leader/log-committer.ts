@@ -2,7 +2,7 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import type { Steps } from '../../../base/steps.ts';
-import { scopesOfFlush } from '../../../replica/flush-marks.ts';
+import { flushMark, scopesOfFlush } from '../../../replica/flush-marks.ts';
 import { isHeadKey } from '../../../rows/key.ts';
 import type { Flush } from '../../api/api.ts';
 import { RESTARTS_MAX } from '../../execution/batches/job.ts';
@@ -76,7 +76,7 @@ export class LogCommitter implements Committer<Job, LoggedLane> {
     if (flush === undefined) return;
     const draft = this.#draft;
     const { layout } = draft.environment;
-    for (const database of scopesOfFlush(flush.databases)) draft.flush(flush.mark, database);
+    for (const database of scopesOfFlush(flush.databases)) draft.flush(flushMark(flush.mark, database));
     const slots = slotsOfDatabases(lane, new Set(flush.databases));
     for (const owner of new Set(slots.map((slot) => layout.ownerOf(lane.plans.of(slot)))))
       if (owner !== undefined && owner !== draft.replica.group) draft.sendFlushes(owner);

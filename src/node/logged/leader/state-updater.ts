@@ -4,8 +4,6 @@
  * logged them (`GroupState.isCurrentAt`), so that they take effect at one position of the log on all replicas.
  */
 
-import { bytesOf } from '../../../base/bytes.ts';
-import { flushesBeyond } from '../replica/group-state.ts';
 import type { Draft } from './draft.ts';
 import type { Executor } from './executor.ts';
 import type { Transfers } from './wide/transfers.ts';
@@ -35,8 +33,7 @@ export class StateUpdater {
     if (state.epoch < context.topology.epoch) this.#logEpoch();
     const { generation } = context.policies.feed;
     if (state.feedGeneration < generation) draft.change({ type: 'feed', generation });
-    for (const { mark, database } of flushesBeyond(context.replica.flushes, state.flushes))
-      draft.flush(bytesOf(mark), database);
+    for (const mark of context.replica.flushes.list(state.flushes)) draft.flush(mark);
     // The origin of a flush may fail before it resumes the group, which would then execute nothing ever again.
     for (const id of this.#pausedAt.keys()) if (!state.pauses.has(id)) this.#pausedAt.delete(id);
     for (const { id, timeoutMs } of state.pauses.values()) {

@@ -15,6 +15,7 @@ import type { HlcReading } from '../../../causality/hlc.ts';
 import type { EntryDecoder } from '../../../log/codec.ts';
 import type { Ballot, Entry, Position } from '../../../log/messages.ts';
 import type { ValuePlace } from '../../../ports/storage.ts';
+import type { FlushMark } from '../../../replica/flush-marks.ts';
 import { LARGE_VALUE_BYTES_MIN } from '../../../rows/feed-rows.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
@@ -66,7 +67,7 @@ export type Change =
   | { readonly type: 'delivered'; readonly to: number; readonly count: number }
   | { readonly type: 'pause'; readonly id: number; readonly timeoutMs: number; readonly time: HlcReading }
   | { readonly type: 'resume'; readonly id: number }
-  | { readonly type: 'flush'; readonly database?: number | undefined; readonly mark: ByteString }
+  | FlushMark
   | { readonly type: 'feed'; readonly generation: number }
   /** The blocked clients of a leader that begins to transfer its leadership, for its successor (`leader/moving-waits.ts`). */
   | { readonly type: 'waits'; readonly keys: readonly LoggedWaits[] }

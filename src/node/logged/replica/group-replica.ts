@@ -34,7 +34,7 @@
  */
 
 import { assert } from '../../../base/assert.ts';
-import { type ByteReader, type ByteString, bytesOf } from '../../../base/bytes.ts';
+import { type ByteReader, type ByteString } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import { readMessage, writeMessage } from '../../../log/codec.ts';
 import { Entries } from '../../../log/entries.ts';
@@ -54,7 +54,7 @@ import type { LoanKey } from '../loan-key.ts';
 import { LOG, sendMessage, TIME_NONE } from '../messages.ts';
 import { Completion, type Incompleteness } from './completion.ts';
 import { CONTENT_NONE, decodeEntry, encodeContent, GroupEntry } from './entry.ts';
-import { flushesBeyond, GroupState } from './group-state.ts';
+import { GroupState } from './group-state.ts';
 import { Lag } from './lag.ts';
 import { LeaderTrust } from './leader-trust.ts';
 import type { Checkpoint, StoredLog } from './log-store.ts';
@@ -493,9 +493,8 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   }
 
   #raiseFlushMarks(): void {
-    const { replica } = this.#context;
-    for (const { mark, database } of flushesBeyond(this.state.flushes, replica.flushes))
-      replica.flushUpTo(bytesOf(mark), undefined, database);
+    const { flushes } = this.#context.replica;
+    flushes.add(this.state.flushes.list(flushes));
   }
 
   checkpoint(): Uint8Array {

@@ -4,7 +4,6 @@
  */
 
 import { assert } from '../../../base/assert.ts';
-import { byteString, bytesOf } from '../../../base/bytes.ts';
 import type { HlcReading } from '../../../causality/hlc.ts';
 import { FlushMarks } from '../../../replica/flush-marks.ts';
 import { compareMarks } from '../../cluster/identity/identity.ts';
@@ -51,8 +50,6 @@ export class GroupState {
   waits: readonly LoggedWaits[] = noWaits;
   /** For each origin, the receipts of the requests that it may still repeat. */
   readonly receipts: Map<number, Receipts[]> = new Map();
-  /** The sum of the node's and the log's `FlushMarks.changes` when their marks were last equal. It saves comparing them again. */
-  #flushesEqualAt = 0;
 
   constructor(checkpoint: EntryContent = CONTENT_NONE) {
     this.apply(checkpoint);
@@ -110,7 +107,7 @@ export class GroupState {
         this.pauses.delete(change.id);
         return;
       case 'flush':
-        this.flushes.raise(bytesOf(change.mark), change.database);
+        this.flushes.add([change]);
         return;
       case 'feed':
         assert(change.generation >= this.feedGeneration, 'the generation of the feed does not go back');
@@ -133,7 +130,7 @@ export class GroupState {
       ...[...loans].map(([loan, loanKeys]) => ({ ...loan, units: loanKeys })),
       ...this.undelivered,
       ...this.pauses.values(),
-      ...flushesBeyond(this.flushes, new FlushMarks()),
+      ...this.flushes.list(),
     ];
     if (this.feedGeneration > 0) changes.push({ type: 'feed', generation: this.feedGeneration });
     return { time, changes, receipts: [...this.receipts.values()].flat(), rows: [] };
@@ -159,13 +156,7 @@ export class GroupState {
     replica: { flushes },
   }: Pick<GroupsContext, 'topology' | 'policies' | 'replica'>): boolean {
     if (this.epoch !== topology.epoch || this.pauses.size > 0) return false;
-    if (this.feedGeneration !== policies.feed.generation) return false;
-    const changes = flushes.changes + this.flushes.changes;
-    if (changes === this.#flushesEqualAt) return true;
-    if (flushesBeyond(flushes, this.flushes).length + flushesBeyond(this.flushes, flushes).length > 0)
-      return false;
-    this.#flushesEqualAt = changes;
-    return true;
+    return this.feedGeneration === policies.feed.generation && this.flushes.equals(flushes);
   }
 
   /**
@@ -199,7 +190,5 @@ function isNeeded({ lowest, highest }: Receipts, { floor, open }: Answered): boo
 
 /** Returns the changes that would raise the marks `known` to `marks`. */
 export function flushesBeyond(marks: FlushMarks, known: FlushMarks): ChangeOf<'flush'>[] {
-  return [{ database: undefined, timestamp: marks.least }, ...marks.above]
-    .filter(({ timestamp, database }) => known.wouldRaise(timestamp, database))
-    .map(({ timestamp, database }) => ({ type: 'flush', database, mark: byteString(timestamp) }));
+  return marks.list(known);
 }

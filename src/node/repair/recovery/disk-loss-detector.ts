@@ -41,6 +41,7 @@ import {
 } from '../../../wire/disk-record-messages.ts';
 import { FAMILY_DISK_RECORDS } from '../../../wire/messages.ts';
 import type { Identity } from '../../cluster/identity/identity.ts';
+import { learnFlushMark } from '../../cluster/identity/peer-flush-marks.ts';
 import { DISK_RECORD_WAIT_MS } from '../../cluster/identity/peer-records.ts';
 import { isTooFarAhead } from '../../cluster/identity/timestamps.ts';
 import type { FamilyHandler } from '../../cluster/peers/handler.ts';
@@ -247,10 +248,7 @@ export class DiskLossDetector implements FamilyHandler {
     const { identity, replica } = context;
     answer.expected = undefined;
     this.#rebuild.peerAnswered(peer);
-    if (replica.flushes.wouldRaise(flushedUpTo) && !isTooFarAhead(context, flushedUpTo)) {
-      identity.observe(flushedUpTo);
-      replica.flushUpTo(flushedUpTo, undefined);
-    }
+    learnFlushMark(context, flushedUpTo);
     if (record === undefined) this.#rebuild.nothingToRecoverFrom(peer);
     else this.#checkRecord(peer, record, expected);
     identity.haveAllPeersReported = this.#answers.unansweredCount === 0;

@@ -145,13 +145,13 @@ export class Sweep {
 
   /** No row is dropped until its flush mark is durable, so a mark that met a full disk is stored again. */
   #followFlushes(now: number): void {
-    const { replica } = this.#context;
-    const { changes, least } = replica.flushes;
+    const { flushes } = this.#context.replica;
+    const { changes } = flushes;
     this.#flushesSeen ??= changes;
-    if (!replica.isFlushDurable) {
+    if (!flushes.isDurable) {
       if (now < this.#flushRetryAt) return;
       this.#flushRetryAt = now + flushRetryMs;
-      replica.flushUpTo(least, undefined);
+      flushes.store();
     } else if (changes !== this.#flushesSeen) {
       this.#flushesSeen = changes;
       // The cursor stays, or frequent flushes would keep it from ever reaching the last slots.

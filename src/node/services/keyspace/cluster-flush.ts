@@ -26,12 +26,21 @@ import { quorumOf } from '../../../policy/policy.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { scopesOfFlush } from '../../../replica/flush-marks.ts';
 import type { StoredWaiter } from '../../../replica/replica.ts';
+import { DATABASE_COUNT } from '../../../ring/databases.ts';
 import { machineCountOf } from '../../../ring/machines.ts';
-import { TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
-import { writeFlushedUpTo } from '../../../wire/messages.ts';
+import { compareTimestamps, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
+import { writeFlushedUpTo, writeReadTimestamp } from '../../../wire/messages.ts';
 import type { Flush, FlushDone } from '../../api/api.ts';
-import { clockSkewError, observeTimestamp } from '../../cluster/identity/timestamps.ts';
+import { adoptFlushMark, checkFlushMark } from '../../cluster/identity/peer-flush-marks.ts';
+import {
+  clockSkewError,
+  observeTimestamp,
+  type TimestampContext,
+} from '../../cluster/identity/timestamps.ts';
+import type { Link } from '../../cluster/peers/links.ts';
+import { refuse } from '../../cluster/peers/replies.ts';
 import { hasWaitedForSlow } from '../../cluster/peers/slow-waits.ts';
+import { PendingAcknowledgement } from '../../leaderless/quorum/pending-acknowledgement.ts';
 import { InFlightRequest } from '../../runtime/in-flight-requests.ts';
 import { deadlineError } from '../../runtime/request-errors.ts';
 import type { KeyspaceLane } from './dependencies.ts';
@@ -269,7 +278,7 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     }
     const scopes = scopesOfFlush(flush.databases);
     for (const [at, database] of scopes.entries())
-      lane.node.replica.flushUpTo(flush.mark, at === scopes.length - 1 ? this : undefined, database);
+      lane.node.replica.flushes.raise(flush.mark, database, at === scopes.length - 1 ? this : undefined);
   }
 
   /** Writes the current phase's request. A member stores all its marks together, so it acknowledges only the last. */
@@ -358,4 +367,24 @@ export class ClusterFlush extends InFlightRequest implements StoredWaiter {
     this.#lane.node.inFlight.markAnswered(this);
     done?.(error);
   }
+}
+
+/** The other members' side: reports the clock in phase 1, and stores the mark in phase 2. An `id` of 0 asks for no acknowledgement. */
+export function answerFlush(
+  node: TimestampContext,
+  link: Link,
+  id: number,
+  timestamp: Timestamp,
+  database: number | undefined,
+): void {
+  if (compareTimestamps(timestamp, TIMESTAMP_NONE) === 0) {
+    const writer = node.links.writer(link);
+    if (writer !== undefined) writeReadTimestamp(writer, id, node.identity.highest());
+    return;
+  }
+  checkFlushMark(timestamp);
+  if (database !== undefined && database >= DATABASE_COUNT)
+    throw new Coded('protocol', 'none', `a flush of database ${database}, which does not exist`);
+  const waiter = id === 0 ? undefined : new PendingAcknowledgement(node, link, id);
+  if (!adoptFlushMark(node, timestamp, database, waiter)) refuse(node.links, link, id, 'clock-offset');
 }

@@ -116,8 +116,7 @@ export class KeyspaceRequests {
         const plan = lane.plans.of(rowKeySlot(rowKey));
         lane.quorums.readRow({ rowKey, plan, policy, deadline }, (error, row) => {
           failure ??= error;
-          if (row !== undefined && isRowLive(row, wall) && !lane.node.replica.isFlushed(rowKey, row))
-            entries.push({ key, kind: visibleKind(row) });
+          if (isRowLive(row, wall)) entries.push({ key, kind: visibleKind(row) });
           if (--left === 0) readNext();
         });
       }

@@ -1,25 +1,16 @@
 /**
- * The replica's side of requests for the whole key space: answers a peer's SCAN, SURVEY and COUNT from local storage, and stores the
- * flush marks that peers send. `keyspace-requests.ts` is the coordinator's side.
+ * The replica's side of requests for the whole key space: answers a peer's SCAN, SURVEY and COUNT from local storage.
+ * `keyspace-requests.ts` is the coordinator's side.
  */
 
 import { CodedError } from '../../../base/errors.ts';
 import { mayListAll, type PartitionReadiness } from '../../../replica/partition-readiness.ts';
-import type { StoredWaiter } from '../../../replica/replica.ts';
 import { DATABASE_COUNT, databaseSlot } from '../../../ring/databases.ts';
 import { POSITIONS_PER_SLOT, SLOT_COUNT } from '../../../ring/slots.ts';
-import { compareTimestamps, TIMESTAMP_NONE, type Timestamp } from '../../../rows/row.ts';
-import { isDerivedTimestamp } from '../../../rows/siblings.ts';
-import {
-  writeCountReply,
-  writeReadTimestamp,
-  writeScanReply,
-  writeSurveyReply,
-} from '../../../wire/messages.ts';
-import { isTooFarAhead, observeTimestamp, type TimestampContext } from '../../cluster/identity/timestamps.ts';
+import { writeCountReply, writeScanReply, writeSurveyReply } from '../../../wire/messages.ts';
+import type { TimestampContext } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import { refuse, stillWanted } from '../../cluster/peers/replies.ts';
-import { PendingAcknowledgement } from '../../leaderless/quorum/pending-acknowledgement.ts';
 import type { Groups } from '../../logged/groups.ts';
 import type { LocalScanDone, LocalScans } from './local-scans.ts';
 
@@ -28,15 +19,6 @@ export interface KeyspaceResponderLane {
     readonly readiness: PartitionReadiness;
   };
   readonly groups: Pick<Groups, 'report'>;
-}
-
-/**
- * @throws CodedError `protocol` if a flush mark is a synthetic timestamp of siblings, instead of an issued
- *   one
- */
-export function checkFlushMark(timestamp: Timestamp): void {
-  if (isDerivedTimestamp(timestamp))
-    throw new CodedError('protocol', 'none', 'a flush mark with a synthetic timestamp');
 }
 
 /** Returns true if the database exists, and may have keys in all of the slots. */
@@ -113,40 +95,5 @@ export class KeyspaceResponder {
   survey(link: Link, id: number): void {
     const writer = this.#lane.node.links.writer(link);
     if (writer !== undefined) writeSurveyReply(writer, id, this.#lane.groups.report.progress());
-  }
-
-  flushedUpTo(link: Link, id: number, timestamp: Uint8Array, database: number | undefined): void {
-    const { links, identity } = this.#lane.node;
-    if (compareTimestamps(timestamp, TIMESTAMP_NONE) === 0) {
-      const writer = links.writer(link);
-      if (writer !== undefined) writeReadTimestamp(writer, id, identity.highest());
-      return;
-    }
-    checkFlushMark(timestamp);
-    if (database !== undefined && database >= DATABASE_COUNT) {
-      throw new CodedError('protocol', 'none', `a flush of database ${database}, which does not exist`);
-    }
-    if (isTooFarAhead(this.#lane.node, timestamp)) refuse(this.#lane.node.links, link, id, 'clock-offset');
-    else {
-      this.#flushUpTo(
-        timestamp,
-        database,
-        id === 0 ? undefined : new PendingAcknowledgement(this.#lane.node, link, id),
-      );
-    }
-  }
-
-  /** Adopts the flush mark in a peer's heartbeat, if this node has missed that flush. */
-  learnFlushMark(timestamp: Timestamp): void {
-    const lane = this.#lane;
-    checkFlushMark(timestamp);
-    if (lane.node.replica.flushes.wouldRaise(timestamp) && !isTooFarAhead(lane.node, timestamp)) {
-      this.#flushUpTo(timestamp, undefined, undefined);
-    }
-  }
-
-  #flushUpTo(timestamp: Timestamp, database: number | undefined, waiter: StoredWaiter | undefined): void {
-    observeTimestamp(this.#lane.node, timestamp);
-    this.#lane.node.replica.flushUpTo(timestamp, waiter, database);
   }
 }

@@ -86,9 +86,7 @@ export class ScanRunner {
    * the mark hides the old rows at once, while the rows of its transaction are stored later.
    */
   watchFlushes(databases: readonly number[]): () => boolean {
-    const { flushes } = this.#replica;
-    const marks = databases.map((database) => flushes.ofDatabase(database));
-    return () => databases.some((database, at) => flushes.ofDatabase(database) !== marks[at]);
+    return this.#replica.flushes.watch(databases);
   }
 
   /**

@@ -6,9 +6,8 @@
 import { BYTES_EMPTY, type ByteString } from '../../../base/bytes.ts';
 import { CodedError, caught } from '../../../base/errors.ts';
 import { isPageFull, type StorageEntry, type StorageSnapshot } from '../../../ports/storage.ts';
-import { DATABASE_COUNT, databasePrefix } from '../../../ring/databases.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
-import { rowKeyOf, slotStart } from '../../../rows/key.ts';
+import { slotStart } from '../../../rows/key.ts';
 import type { NodeFill, SnapshotReplyDone } from '../../api/snapshot.ts';
 import { hasLoadMark } from '../../execution/active-loads.ts';
 import { HINTS_FIRST } from '../../leaderless/handoff/hint-keys.ts';
@@ -185,10 +184,7 @@ export class LocalSnapshots {
       isReady: partitions
         .map((partition) => table.firstSlotOf(partition))
         .map((slot) => readiness.mayList(slot, slot + 1)),
-      flushes: Array.from({ length: DATABASE_COUNT }, (_, database) => ({
-        database,
-        timestamp: replica.flushes.of(rowKeyOf(databasePrefix(database))),
-      })),
+      flushes: replica.flushes.listByDatabase(),
       fill: this.#fill(tails),
       hasLoads: !this.#replaced.isEmpty || tails.some(({ rows }) => rows.some(({ row }) => hasLoadMark(row))),
       feedFloor: this.#context.policies.feed.floor,

@@ -71,7 +71,7 @@ export class HighestTails {
   hasFlushBeyond(marks: FlushMarks): boolean {
     const isBeyond = ({ key, value }: StorageEntry): boolean =>
       key.startsWith(flushPrefix) &&
-      marks.wouldRaise(value, key === flushPrefix ? undefined : Number(key.slice(flushPrefix.length)));
+      marks.isBelow(value, key === flushPrefix ? undefined : Number(key.slice(flushPrefix.length)));
     return [...this.#groups.values()].some(({ rows }) => rows.some(isBeyond));
   }
 

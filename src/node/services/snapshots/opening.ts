@@ -111,9 +111,7 @@ function describe(
   const all = [...views.values()];
   const { replicas } = all.reduce((latest, view) => (view.epoch > latest.epoch ? view : latest));
   const wall = all.map((view) => view.wall).sort((a, b) => a - b)[(all.length - 1) >> 1]!;
-  const flushes = new FlushMarks();
-  for (const view of all)
-    for (const { timestamp, database } of view.flushes) flushes.raise(timestamp, database);
+  const flushes = FlushMarks.from(all.flatMap((view) => view.flushes));
   const tails = new HighestTails();
   const to = slotStart(SLOT_COUNT);
   const nodes = participants.remaining;

@@ -11,7 +11,7 @@ import { updatesWithEdit as updates } from '../../../support/edit-hash.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 
 function cachedCollection(rowKey: string, size: number, bytes: number): CachedCollection {
-  const cached = new CachedCollection(rowKey, { indexBytes: 100 * size, bytes } as Collection, 0);
+  const cached = new CachedCollection(rowKey, { indexBytes: 100 * size, bytes } as Collection, () => false);
   cached.waiting = undefined;
   return cached;
 }

@@ -76,7 +76,9 @@ describe('the memory limit of collection indexes', () => {
     const parts = { ...PART_LIMITS, standbyBytes: 8192, cachedBytesMax: 300_000 };
     const cache = new CollectionCache(parts);
     const collections = [0, 1, 2].map(() => ({ bytes: 10_000, indexBytes: 10_000 }));
-    const copies = collections.map((each, at) => new CachedCollection(`k${at}`, each as Collection, 0));
+    const copies = collections.map(
+      (each, at) => new CachedCollection(`k${at}`, each as Collection, () => false),
+    );
     for (const copy of copies) {
       copy.waiting = undefined;
       cache.set(copy);

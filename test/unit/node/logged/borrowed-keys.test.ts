@@ -8,8 +8,6 @@ import { TransactionView } from '../../../../src/node/execution/transactions/tra
 import { QuorumRead } from '../../../../src/node/leaderless/quorum/quorum-read.ts';
 import { Leader } from '../../../../src/node/logged/leader/leader.ts';
 import { answerFetch, OwnerRows } from '../../../../src/node/logged/leader/wide/owner-rows.ts';
-import { flushesBeyond } from '../../../../src/node/logged/replica/group-state.ts';
-import { FlushMarks } from '../../../../src/replica/flush-marks.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { type RowKey, rowKeyOf } from '../../../../src/rows/key.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
@@ -187,7 +185,7 @@ describe('borrowed keys of other nodes', () => {
     const { draft } = members.get(ownerOf(slotOf(far)).id)!.leader!;
     const keys = new ByteWriter();
     keys.text(rowKeyOf(far));
-    const flushes = flushesBeyond(draft.state.flushes, new FlushMarks());
+    const flushes = draft.state.flushes.list();
     const fetch = { type: 'fetch', index: draft.replica.applied, epoch: draft.state.epoch, flushes } as const;
     const answerTo = (changes: object) =>
       answerFetch(draft, { ...fetch, ...changes }, new ByteReader(keys.view()));

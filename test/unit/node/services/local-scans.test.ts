@@ -39,21 +39,21 @@ test('the sweep retries a flush mark that a full disk rejected, without any clie
   const codes: (string | undefined)[] = [];
   storage.writeError = new CodedError('storage-full', 'fail', 'no space');
   const timestamp = encodeTimestamp({ time: 1_700_000_000_000, logical: 0, actor: 7, counter: 1 });
-  replica.flushUpTo(timestamp, { stored: (error) => codes.push(error?.code) });
+  replica.flushes.raise(timestamp, undefined, { stored: (error) => codes.push(error?.code) });
   replica.commit();
   assert.deepEqual(codes, ['storage-full']);
   for (let now = 5; now < 3000; now += 5) {
     sweep.tick(now);
     replica.commit();
   }
-  assert.equal(replica.isFlushDurable, false, 'the disk is still full');
+  assert.equal(replica.flushes.isDurable, false, 'the disk is still full');
   assert.equal(replica.hasUnpersistedChange(rowKeyOf('key')), true, 'reads must wait for the mark');
   storage.writeError = undefined;
   for (let now = 3000; now < 4100; now += 5) {
     sweep.tick(now);
     replica.commit();
   }
-  assert.equal(replica.isFlushDurable, true);
+  assert.equal(replica.flushes.isDurable, true);
   assert.equal(replica.hasUnpersistedChange(rowKeyOf('key')), false);
   const restarted = startedOn(storage);
   assert.deepEqual(restarted.flushes.least, timestamp, 'the mark survives a restart');

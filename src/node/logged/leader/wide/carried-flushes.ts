@@ -5,30 +5,26 @@
  */
 
 import { bytesOf } from '../../../../base/bytes.ts';
-import { FlushMarks } from '../../../../replica/flush-marks.ts';
+import { flushMark } from '../../../../replica/flush-marks.ts';
 import type { Timestamp } from '../../../../rows/row.ts';
 import type { UpdateReply } from '../../../api/api.ts';
 import type { GroupsContext } from '../../context.ts';
-import { flushesBeyond, type GroupState } from '../../replica/group-state.ts';
+import type { GroupState } from '../../replica/group-state.ts';
 
 type CarriedFlush = readonly [mark: Timestamp, database: number | null];
 
 /** Returns a group's marks for a reply. The reply must wait until that state is committed, because a flush cannot be undone. */
 export function carriedFlushesOf({ flushes }: GroupState): readonly CarriedFlush[] {
-  return flushesBeyond(flushes, new FlushMarks()).map(({ mark, database }) => [
-    bytesOf(mark),
-    database ?? null,
-  ]);
+  return flushes.list().map(({ mark, database }) => [bytesOf(mark), database ?? null]);
 }
 
 /**
  * Raises this node's flush marks to those of a reply. The leaders on this node then execute nothing until they have logged
  * them. The node's clock is already above the marks, so no new write is flushed by mistake: a control request fails unless
  * its origin has adopted the time of the answering log.
- * @param carried undefined from a leader of 0.5.0, which sends no marks
+ * @param carried null if the reply has no marks
  */
-export function adoptFlushes({ replica }: GroupsContext, carried: UpdateReply | undefined): void {
-  for (const [mark, database] of (carried ?? []) as readonly CarriedFlush[])
-    if (replica.flushes.wouldRaise(mark, database ?? undefined))
-      replica.flushUpTo(mark, undefined, database ?? undefined);
+export function adoptFlushes({ replica }: GroupsContext, carried: UpdateReply): void {
+  const marks = (carried ?? []) as readonly CarriedFlush[];
+  replica.flushes.add(marks.map(([mark, database]) => flushMark(mark, database ?? undefined)));
 }

@@ -1,13 +1,11 @@
 /** The wide leader's request for loans from one owner. The reply includes the rows that the waiting jobs need, to save a fetch. */
 
-import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { RowKey } from '../../../../rows/key.ts';
 import type { Row } from '../../../../rows/row.ts';
 import { withPending } from '../../../execution/collections/collections.ts';
 import type { LendReply } from '../../environment.ts';
 import type { Group } from '../../layout.ts';
 import type { LoanKey } from '../../loan-key.ts';
-import { flushesBeyond } from '../../replica/group-state.ts';
 import type { Draft } from '../draft.ts';
 import { adoptFlushes } from './carried-flushes.ts';
 import { encodeKeys, indexOfReply, rowsOfFetch } from './owner-rows.ts';
@@ -42,7 +40,7 @@ export function requestLoans(
   const hasId = owner.id !== replica.group.id;
   const id = hasId ? (random.u32() & 0xffff) * 2 ** 32 + random.u32() : undefined;
   const rowKeys = hasId ? wantedKeys.slice(0, keysMax) : [];
-  const flushes = rowKeys.length > 0 ? flushesBeyond(state.flushes, new FlushMarks()) : undefined;
+  const flushes = rowKeys.length > 0 ? state.flushes.list() : undefined;
   // The overlay is read before the request. A row of an earlier loan may be delivered after the owner has read its key, and
   // leave the overlay before the reply arrives. It would then be in neither.
   const undelivered = rowKeys.map((rowKey) => overlay.pendingRow(rowKey));

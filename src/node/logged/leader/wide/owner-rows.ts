@@ -7,7 +7,7 @@
  * docs/internals/wide-requests.md.
  */
 
-import { type ByteReader, ByteWriter, bytesOf } from '../../../../base/bytes.ts';
+import { type ByteReader, ByteWriter } from '../../../../base/bytes.ts';
 import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { RowKey } from '../../../../rows/key.ts';
 import type { Row } from '../../../../rows/row.ts';
@@ -94,7 +94,7 @@ export class OwnerRows {
       type: 'fetch',
       index: this.#indexFor(grant),
       epoch: state.epoch,
-      flushes: flushesBeyond(state.flushes, new FlushMarks()),
+      flushes: state.flushes.list(),
     };
     const timeoutMs = replica.retryMs + 2 * roundTripMsOf(context, owner);
     environment.control(
@@ -128,8 +128,7 @@ export function answerFetch(
   { index, epoch, flushes }: Omit<Extract<Control, { type: 'fetch' }>, 'type'>,
   keys: ByteReader,
 ): readonly (Row | null | typeof unread)[] {
-  const known = new FlushMarks();
-  for (const { mark, database } of flushes) known.raise(bytesOf(mark), database);
+  const known = FlushMarks.from(flushes);
   // This node knows of a flush that the borrower does not. The borrower's transaction would see that flush in these keys, but
   // not in its other keys. The empty reply makes the borrower read a majority, which tells it of the flush.
   if (flushesBeyond(context.replica.flushes, known).length > 0) return [];

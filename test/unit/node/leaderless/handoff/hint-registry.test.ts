@@ -153,7 +153,7 @@ describe('the hint registry', () => {
   test('neither stores nor serves a row at or below the flush mark', () => {
     const fixture = new HintFixture();
     fixture.accept('x', 'plum', fixture.row('plum', T + 5));
-    fixture.replica.flushUpTo(encodeTimestamp({ time: T + 50, logical: 0, actor: 0, counter: 0 }), undefined);
+    fixture.replica.flushes.raise(encodeTimestamp({ time: T + 50, logical: 0, actor: 0, counter: 0 }));
     fixture.replica.commit();
     assert.equal(fixture.read('plum'), T + 50, 'the read returns the flush mark');
     fixture.accept('x', 'pear', fixture.row('pear', T + 6));

@@ -159,10 +159,10 @@ describe('a session', () => {
     for (let i = 0; i < 100; i++) pair.a.put(`key ${i}`, i);
     pair.compare(pair.a);
     const flushMark = rowOf(rowKeyOf('x'), 500, null).slice(2, 22);
-    pair.a.replica.flushUpTo(flushMark, undefined);
+    pair.a.replica.flushes.raise(flushMark);
     pair.pump();
     pair.b.put('key 3', 600);
-    pair.b.replica.flushUpTo(flushMark, undefined);
+    pair.b.replica.flushes.raise(flushMark);
     pair.pump();
     pair.compare(pair.b);
     const { outcomes } = pair.compare(pair.a);
