@@ -9,9 +9,9 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/row-merger.ts',
-        original: 'const arrived = this.#flushes.changes > 0',
+        original: 'const arrived = this.#flushes.withoutFlushed(',
         mutated:
-          'if (old !== undefined) return compareRowTimestamps(old, row) >= 0 ? old : row;\n    const arrived = this.#flushes.changes > 0',
+          'if (old !== undefined) return compareRowTimestamps(old, row) >= 0 ? old : row;\n    const arrived = this.#flushes.withoutFlushed(',
       },
     ],
   },

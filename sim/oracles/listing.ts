@@ -8,6 +8,7 @@ import { isInternalKey } from '../../src/ring/internal-keys.ts';
 import { rowKeyElement } from '../../src/rows/key.ts';
 import { compareRowTimestamp, isRowLive, type Row, rowExpireAt, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions } from '../../src/rows/siblings.ts';
+import { Visibility } from '../../src/rows/visibility.ts';
 import { hasLargeClockJumps } from '../faults/faults.ts';
 import { hasTwins, twinOf } from '../plans/keys.ts';
 import type { Finding, KeyState, RunRecord } from './oracle.ts';
@@ -62,7 +63,7 @@ export function checkListing(run: RunRecord): Finding[] {
 function isVisible(name: string, row: Row | undefined, { scannedAtMs, flushMark }: RunRecord): boolean {
   if (!isRowLive(row, scannedAtMs)) return false;
   const mark = databaseOf(name) === 0 ? flushMark : TIMESTAMP_NONE;
-  return !isSiblingsRow(row) || liveVersions(row, scannedAtMs, mark).length > 0;
+  return !isSiblingsRow(row) || liveVersions(row, new Visibility(scannedAtMs, mark)).length > 0;
 }
 
 function greatest(state: KeyState, run: RunRecord): Row | undefined {

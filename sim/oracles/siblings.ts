@@ -18,6 +18,7 @@ import { versionsOf } from '../../src/causality/version-set.ts';
 import type { Row } from '../../src/rows/row.ts';
 import { compareTimestamps, type Timestamp } from '../../src/rows/row.ts';
 import { liveVersions, versionsOfRow } from '../../src/rows/siblings.ts';
+import { Visibility } from '../../src/rows/visibility.ts';
 import { mustConverge } from '../faults/faults.ts';
 import { idOf, type OpRecord } from '../monitors/history.ts';
 import { dependsOnWrongClocks } from '../plans/clock-plan.ts';
@@ -174,7 +175,7 @@ function contradictions(
 }
 
 function visibleIds(run: RunRecord, row: Row | undefined): Set<number> {
-  const versions = liveVersions(row, run.scannedAtMs, run.flushMark);
+  const versions = liveVersions(row, new Visibility(run.scannedAtMs, run.flushMark));
   return new Set(versions.map(({ value }) => idOf(value.value, 0)));
 }
 

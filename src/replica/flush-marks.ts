@@ -24,6 +24,8 @@ import {
   TIMESTAMP_NONE,
   type Timestamp,
 } from '../rows/row.ts';
+import { isSiblingsRow, withoutFlushed } from '../rows/siblings.ts';
+import { Visibility } from '../rows/visibility.ts';
 import { readMetadata } from './stored-bytes.ts';
 
 /** Storage keys of the lowest mark, and of the per-database marks (written only if they differ). */
@@ -90,6 +92,17 @@ export class FlushMarks {
   covers(rowKey: RowKey, row: Row): boolean {
     if (this.changes === 0 && this.feedFloor === TIMESTAMP_NONE) return false;
     return compareRowTimestamp(row, isFeedRowKey(rowKey) ? this.feedFloor : this.of(rowKey)) <= 0;
+  }
+
+  /** Returns what a reader sees of the values inside a row, at a wall-clock time. */
+  visibilityOf(rowKey: RowKey, wall: number): Visibility {
+    return new Visibility(wall, this.of(rowKey));
+  }
+
+  /** Removes the flushed siblings from a row that is newer than the flush. Returns the same row if there are none. */
+  withoutFlushed(rowKey: RowKey, row: Row): Row {
+    if (this.changes === 0 || !isSiblingsRow(row)) return row;
+    return withoutFlushed(rowKey, row, this.visibilityOf(rowKey, 0));
   }
 
   /** Returns the mark that applies to a row. It is never the feed's floor: a peer that reads the row adopts it for the whole database. */

@@ -6,6 +6,7 @@ import type { Log } from '../ports/log.ts';
 import type { Durability, Storage, StorageWrite } from '../ports/storage.ts';
 import type { RowKey } from '../rows/key.ts';
 import type { Row, Timestamp } from '../rows/row.ts';
+import type { VisibilitySource } from '../rows/visibility.ts';
 
 /** Notified of every row written to or deleted from storage. Keeps the Merkle trees up to date. */
 export interface RowWatcher {
@@ -24,7 +25,7 @@ export interface TypeWatcher {
   /** Returns true if the row was in transit for longer than the request that wrote it could last. */
   isLate(row: Row): boolean;
   /** @param current the previous row; only its header, unless `merged` is a siblings row */
-  merged(rowKey: RowKey, current: Row, row: Row, merged: Row, flushedUpTo: Timestamp): void;
+  merged(rowKey: RowKey, current: Row, row: Row, merged: Row, rows: VisibilitySource): void;
 }
 
 /**

@@ -19,7 +19,7 @@ import {
   ROW_HEADER_BYTES,
   rowTime,
 } from '../rows/row.ts';
-import { isSiblingsRow, withoutFlushed } from '../rows/siblings.ts';
+import { isSiblingsRow } from '../rows/siblings.ts';
 import type { FlushMarks } from './flush-marks.ts';
 import type { Horizons } from './horizons.ts';
 import { MERGE_RULES, type MergeRules } from './merge-sources.ts';
@@ -132,7 +132,7 @@ export class RowMerger {
   ): void {
     const pipeline = this.#pipeline;
     // The row may replace its base as it is, unless it has flushed siblings that a merge would remove.
-    const mayOverwrite = base !== undefined && withoutFlushed(rowKey, row, this.#flushes.of(rowKey)) === row;
+    const mayOverwrite = base !== undefined && this.#flushes.withoutFlushed(rowKey, row) === row;
     const known = pipeline.writeBatchOf(rowKey) === undefined ? pipeline.lookups.get(rowKey) : undefined;
     if (mayOverwrite && this.#holdsBase(rowKey, base, known)) {
       this.#stageIfAdmitted(rowKey, row, row, waiter, rules);
@@ -173,8 +173,8 @@ export class RowMerger {
   }
 
   #notifyTypeWatcher(rowKey: RowKey, current: Row | undefined, row: Row, merged: Row): void {
-    if (current !== undefined)
-      this.#options.types?.merged(rowKey, current, row, merged, this.#flushes.of(rowKey));
+    if (current !== undefined && !this.#reader.isFlushed(rowKey, current))
+      this.#options.types?.merged(rowKey, current, row, merged, this.#flushes);
   }
 
   /** Returns the merge of the two rows: `old` itself if it subsumes `row`. */
@@ -183,7 +183,7 @@ export class RowMerger {
       return old === undefined ? row : mergeRows(rowKey, old, row);
     }
     // Flushed siblings stay dead, even inside a row that is newer than the flush.
-    const arrived = this.#flushes.changes > 0 ? withoutFlushed(rowKey, row, this.#flushes.of(rowKey)) : row;
+    const arrived = this.#flushes.withoutFlushed(rowKey, row);
     return old === undefined || this.#reader.isFlushed(rowKey, old)
       ? arrived
       : mergeRows(rowKey, old, arrived);

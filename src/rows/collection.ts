@@ -77,9 +77,10 @@ import {
   UNKNOWN_DIGEST,
 } from './parts.ts';
 import { readSpans, readValues } from './read-values.ts';
-import { KIND_STRING, type Row, TIMESTAMP_NONE, type Timestamp, timestampTime } from './row.ts';
+import { KIND_STRING, type Row, type Timestamp } from './row.ts';
 import { LazyVersions, liveSet, type RowVersions, rowOfVersions, type SiblingValue } from './siblings.ts';
 import { type Prune, splicedRow, type ValueChange } from './splice.ts';
+import { ALL_VISIBLE, Visibility } from './visibility.ts';
 
 export type { NamedValue } from './part.ts';
 export type { Prune } from './splice.ts';
@@ -214,9 +215,9 @@ export class Collection {
   #begunAt: number;
   /** See `Lifetime.offsetMs`. */
   #offsetMs: number;
-  /** The wall-clock time by which fields count as expired, and the time of the flush mark. */
+  /** The wall-clock time by which fields count as expired. */
   #wall: number;
-  readonly #flushedAt: number;
+  readonly #visibility: Visibility;
   /** True if the key did not exist before the pending changes. */
   #wasMissing = false;
   #layout: Layout;
@@ -241,14 +242,16 @@ export class Collection {
   /** @param source the versions of the head row, or its values if all are visible. Parts are loaded later (`loadPart`) */
   constructor(
     source: RowVersions | EncodedValues,
-    wall: number,
-    flushedUpTo: Timestamp,
-    limits: PartLimits = PART_LIMITS,
+    at: Visibility | number,
+    limitsOrMark: PartLimits | Timestamp = PART_LIMITS,
   ) {
+    const isMark = limitsOrMark instanceof Uint8Array;
+    const visibility = Visibility.from(at, isMark ? limitsOrMark : undefined);
+    const limits = isMark ? PART_LIMITS : limitsOrMark;
     this.#partLimits = limits;
-    this.#wall = wall;
-    this.#flushedAt = timestampTime(flushedUpTo);
-    const set = (source instanceof LazyVersions && EncodedValues.of(source.row, wall, flushedUpTo)) || source;
+    this.#wall = visibility.wall;
+    this.#visibility = visibility;
+    const set = (source instanceof LazyVersions && EncodedValues.of(source.row, visibility)) || source;
     this.#encoded = set instanceof EncodedValues ? set : undefined;
     if (set instanceof EncodedValues) {
       this.#kind = set.kind;
@@ -259,7 +262,7 @@ export class Collection {
       this.#bytes = set.bytes + set.size * ENTRY_OVERHEAD_BYTES;
       return;
     }
-    const { kind, expireAt, begunAt, offsetMs, siblings } = liveSet(set, wall, flushedUpTo);
+    const { kind, expireAt, begunAt, offsetMs, siblings } = liveSet(set, visibility);
     this.#kind = kind;
     this.#wasMissing = kind === 0;
     this.#expireAt = expireAt;
@@ -999,7 +1002,7 @@ export class Collection {
   ): Row | undefined {
     const layout = this.#layout;
     if (!(before instanceof LazyVersions) || layout.hasAbbreviations) return undefined;
-    const encoded = EncodedValues.of(before.row, 0, TIMESTAMP_NONE);
+    const encoded = EncodedValues.of(before.row, ALL_VISIBLE);
     if (encoded?.kind !== this.#kind || !layout.hasEntryForEveryValue(part, encoded.size)) return undefined;
     const changes = new Map<ByteString, ValueChange[1]>();
     for (const { name } of part.entries) if (changed.has(name)) changes.set(name, undefined);
@@ -1056,7 +1059,12 @@ export class Collection {
 
   /** Sets `expiredFields`, unless the field had already gone with its key. */
   #noteRemoved({ name = '', event, value: { origin = event } }: Sibling<SiblingValue>): void {
-    if (origin.time < this.#begunAt || event.time <= this.#flushedAt || this.expiredFields === 'last') return;
+    if (
+      origin.time < this.#begunAt ||
+      this.#visibility.mayBeFlushed(event.time) ||
+      this.expiredFields === 'last'
+    )
+      return;
     this.expiredFields = this.#wasMissing ? 'last' : 'some';
     if (!isSeriesName(name)) this.expiredNames.push(name.slice(1));
   }
@@ -1220,8 +1228,8 @@ export class Collection {
    * Refreshes the view for the current time and head row, which another writer may have changed.
    * @returns false if the head row describes its parts differently now, so they must be reloaded
    */
-  refresh(set: RowVersions, wall: number, flushedUpTo: Timestamp): boolean {
-    const live = liveSet(set, wall, flushedUpTo);
+  refresh(set: RowVersions, visibility: Visibility): boolean {
+    const live = liveSet(set, visibility);
     if (!this.#isDescribedBy(set, live)) return false;
     this.#expireAt = live.expireAt;
     this.#offsetMs = live.offsetMs;
@@ -1235,9 +1243,9 @@ export class Collection {
    * Returns the predicate for `loadPart`, or undefined if `refresh` would fail. Such a head row would hide values of the loaded
    * collection. The digests cover only timestamps, so the index would then lack those values and still match a later head row.
    */
-  aliveInParts(set: RowVersions, wall: number, flushedUpTo: Timestamp): IsAlive | undefined {
-    const isDescribed = this.#isDescribedBy(set, liveSet(set, wall, flushedUpTo));
-    return isDescribed ? isAliveInPart(set, wall, flushedUpTo) : undefined;
+  aliveInParts(set: RowVersions, visibility: Visibility): IsAlive | undefined {
+    const isDescribed = this.#isDescribedBy(set, liveSet(set, visibility));
+    return isDescribed ? isAliveInPart(set, visibility) : undefined;
   }
 
   #isDescribedBy(set: RowVersions, { kind, begunAt, siblings }: ReturnType<typeof liveSet>): boolean {
@@ -1267,8 +1275,8 @@ export class Collection {
   }
 
   /** Returns true if the loaded parts match the digests in the head row. */
-  hasAll(set: RowVersions, wall: number, flushedUpTo: Timestamp): boolean {
-    const { kind, siblings } = liveSet(set, wall, flushedUpTo);
+  hasAll(set: RowVersions, visibility: Visibility): boolean {
+    const { kind, siblings } = liveSet(set, visibility);
     const own = this.#layout.parts?.series;
     return [...seriesIn(siblings, kind)].every(([series, digest]) => isSameDigest(digest, own?.get(series)));
   }

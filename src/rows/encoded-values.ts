@@ -21,8 +21,9 @@ import {
   partsLetterOf,
 } from './names.ts';
 import type { Entry, NamedValue, Part } from './part.ts';
-import { type Row, rowKind, TIMESTAMP_NONE, type Timestamp, timestampTime } from './row.ts';
+import { type Row, rowKind } from './row.ts';
 import { COUNTER_BIT, NAMED_VALUE, namedValuesOf, ORIGIN_BIT, ORIGIN_BYTES } from './siblings.ts';
+import { ALL_VISIBLE, type Visibility } from './visibility.ts';
 
 /**
  * Offsets per value: the start (after the kind letter) and end of its name, and the start and end of its
@@ -56,8 +57,8 @@ export class EncodedValues {
    * Returns undefined unless the row has values, and all are visible.
    * @throws CodedError if the row is malformed
    */
-  static of(row: Row, wall: number, flushedUpTo: Timestamp): EncodedValues | undefined {
-    const values = EncodedValues.#scan(row, wall, flushedUpTo, undefined);
+  static of(row: Row, visibility: Visibility): EncodedValues | undefined {
+    const values = EncodedValues.#scan(row, visibility, undefined);
     return values?.size === 0 ? undefined : values;
   }
 
@@ -66,20 +67,16 @@ export class EncodedValues {
    * flushed. Returns undefined unless the row begins with the digest of `series`, and has no other.
    */
   static ofHead(row: Row, series: ByteString): EncodedValues | undefined {
-    return EncodedValues.#scan(row, 0, TIMESTAMP_NONE, series);
+    return EncodedValues.#scan(row, ALL_VISIBLE, series);
   }
 
-  static #scan(
-    row: Row,
-    wall: number,
-    flushedUpTo: Timestamp,
-    series: ByteString | undefined,
-  ): EncodedValues | undefined {
+  static #scan(row: Row, visibility: Visibility, series: ByteString | undefined): EncodedValues | undefined {
     const kind = rowKind(row);
     const reader = isCollectionKind(kind) && kind !== KIND_CHUNKED ? namedValuesOf(row) : undefined;
     if (reader === undefined) return undefined;
     const count = reader.u32();
-    const flushedAt = timestampTime(flushedUpTo);
+    const { wall } = visibility;
+    const hasFlush = visibility.mayBeFlushed(0);
     const letter = letterOf(kind).charCodeAt(0);
     const offsets: number[] = [];
     let lifetime = LIFETIME_NONE;
@@ -95,7 +92,7 @@ export class EncodedValues {
       const flags = readU16(row, at);
       const originBytes = (flags & ORIGIN_BIT) === 0 ? 0 : ORIGIN_BYTES;
       if ((flags & COUNTER_BIT) !== 0 || length === 0 || end - value < originBytes) return undefined;
-      if (flushedAt > 0 && readU48(row, at + NAMED_VALUE.time) <= flushedAt) return undefined;
+      if (hasFlush && visibility.mayBeFlushed(readU48(row, at + NAMED_VALUE.time))) return undefined;
       if (wall > 0 && hasExpired(readU48(row, at + NAMED_VALUE.expireAt), wall)) return undefined;
       if (length === lastLength && isSameAt(row, name, lastName, length)) return undefined;
       lastName = name;

@@ -6,8 +6,9 @@ import type { Sibling } from '../causality/version-set.ts';
 import { EncodedValues } from './encoded-values.ts';
 import { letterOf } from './names.ts';
 import type { NamedValue, ValuesOfPart } from './part.ts';
-import { type Row, TIMESTAMP_NONE } from './row.ts';
+import type { Row } from './row.ts';
 import { compareNamed, type SiblingValue, versionsOfRow } from './siblings.ts';
+import { ALL_VISIBLE } from './visibility.ts';
 
 export class PartValues implements ValuesOfPart {
   readonly #values: EncodedValues | ReadonlyMap<ByteString, Sibling<SiblingValue>>;
@@ -15,7 +16,7 @@ export class PartValues implements ValuesOfPart {
   /** @throws CodedError if the row is malformed */
   constructor(row: Row, kind: number) {
     // The index has already left out what is expired or flushed.
-    const encoded = EncodedValues.of(row, 0, TIMESTAMP_NONE);
+    const encoded = EncodedValues.of(row, ALL_VISIBLE);
     this.#values = encoded?.kind === kind ? encoded : newestByName(row, kind);
   }
 

@@ -35,6 +35,7 @@ import {
 import { type Digest, type Entry, type NamedValue, NEVER, Part, SERIES_BYTES, seriesOf } from './part.ts';
 import type { Row, Timestamp } from './row.ts';
 import { isAliveIn, type RowVersions, readEvent, type SiblingValue, writeEvent } from './siblings.ts';
+import type { Visibility } from './visibility.ts';
 
 /**
  * Size limits in bytes: `headBytes` is where writes start going to parts, and `partBytes` is a part's target
@@ -394,12 +395,11 @@ export function deletedValue(vector: readonly WriteEvent[]): Uint8Array {
 /** Returns a predicate that selects a part's live values according to the head row. */
 export function isAliveInPart(
   head: RowVersions,
-  wall: number,
-  flushedUpTo: Timestamp,
+  visibility: Visibility,
 ): (sibling: Sibling<SiblingValue>) => boolean {
   const deleted = deletedIn(head);
   const { register } = head;
-  const isAlive = isAliveIn(head.siblings, wall, flushedUpTo);
+  const isAlive = isAliveIn(head.siblings, visibility);
   return (sibling) =>
     !covers(deleted, sibling.event) &&
     (register === undefined || compareEvents(sibling.event, register.event) > 0) &&

@@ -6,8 +6,9 @@
 import { ByteReader, type ByteString, byteString, readU16, readU32, readU48 } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { DELETED_NAME, isSeriesName, KIND_HASH, kindOfName } from './names.ts';
-import { ROW_HEADER_BYTES, type Row, rowExpireAt, rowKind, TIMESTAMP_NONE } from './row.ts';
+import { ROW_HEADER_BYTES, type Row, rowExpireAt, rowKind } from './row.ts';
 import { isSiblingsRow, liveSet, NAMED_VALUE, skipToNamedValues, versionsOfRow } from './siblings.ts';
+import { ALL_VISIBLE } from './visibility.ts';
 
 const noSeries: readonly ByteString[] = [];
 /** The offset of the time in an encoded event. */
@@ -100,7 +101,7 @@ export function keyExpiryOf(row: Row): number {
 /** Returns the expiry that a collection was given as a whole, even if it has passed, or 0. It decodes the head row. */
 export function declaredExpiryOf(row: Row): number {
   try {
-    return liveSet(versionsOfRow(row), 0, TIMESTAMP_NONE).expireAt;
+    return liveSet(versionsOfRow(row), ALL_VISIBLE).expireAt;
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return 0;

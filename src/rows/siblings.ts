@@ -61,9 +61,7 @@ import {
 } from './names.ts';
 import type { Row, RowBody, Timestamp } from './row.ts';
 import {
-  compareTimestamps,
   encodeRow,
-  encodeTimestamp,
   KIND_SIBLINGS,
   KIND_SIBLINGS_DEAD,
   KIND_STRING,
@@ -76,9 +74,8 @@ import {
   rowLogical,
   rowTime,
   rowValue,
-  TIMESTAMP_NONE,
-  timestampTime,
 } from './row.ts';
+import { ALL_VISIBLE, Visibility } from './visibility.ts';
 
 /** A sibling's value, with the fields of a `RowBody`. */
 export interface SiblingValue {
@@ -402,7 +399,7 @@ export function rowOfVersions(rowKey: RowKey, set: RowVersions): Row | undefined
       writeVersion(payload, value);
     }
   }
-  const visible = withJoinedCounter(withoutLooseChunks(set, 0, TIMESTAMP_NONE), TIMESTAMP_NONE);
+  const visible = withJoinedCounter(withoutLooseChunks(set, ALL_VISIBLE), ALL_VISIBLE);
   const newest = newestOf(visible);
   const kind = newest === undefined ? KIND_SIBLINGS_DEAD : kindOfName(newest.name);
   const body: RowBody = {
@@ -589,12 +586,11 @@ export function rowOldestTime(row: Row): number {
   return oldest;
 }
 
-/** Removes the values at or below the flush mark. Returns the same row if there are none. */
-export function withoutFlushed(rowKey: RowKey, row: Row, flushedUpTo: Timestamp): Row {
-  const flushedAt = timestampTime(flushedUpTo);
-  if (flushedAt === 0 || !isSiblingsRow(row) || rowOldestTime(row) > flushedAt) return row;
+/** Removes the flushed values. Returns the same row if there are none. */
+export function withoutFlushed(rowKey: RowKey, row: Row, visibility: Visibility): Row {
+  if (!isSiblingsRow(row) || !visibility.mayBeFlushed(rowOldestTime(row))) return row;
   const set = versionsOfRow(row);
-  const live = withoutDead(set, (event) => isFlushed(event, flushedUpTo));
+  const live = withoutDead(set, (event) => visibility.isFlushed(event));
   return live === set ? row : rowOfVersions(rowKey, live)!;
 }
 
@@ -652,17 +648,13 @@ interface CurrentLifetime {
 
 const endless: CurrentLifetime = { declared: LIFETIME_NONE, isOver: false, begunAt: 0 };
 
-/** Evaluates the lifetime in a head row at time `wall`, by which it may have ended. */
-function lifetimeAt(
-  head: readonly Sibling<SiblingValue>[],
-  wall: number,
-  flushedUpTo: Timestamp,
-): CurrentLifetime {
+/** Evaluates the lifetime in a head row at the time of the read, by which it may have ended. */
+function lifetimeAt(head: readonly Sibling<SiblingValue>[], visibility: Visibility): CurrentLifetime {
   if (!head.some(({ name }) => name === EXPIRY_NAME)) return endless;
   const declared = lifetimeOf(
-    head.filter(({ name, event }) => name === EXPIRY_NAME && !isFlushed(event, flushedUpTo)),
+    head.filter(({ name, event }) => name === EXPIRY_NAME && !visibility.isFlushed(event)),
   );
-  const isOver = declared.expireAt !== 0 && declared.expireAt <= wall;
+  const isOver = declared.expireAt !== 0 && declared.expireAt <= visibility.wall;
   return {
     declared,
     isOver,
@@ -671,44 +663,33 @@ function lifetimeAt(
 }
 
 /**
- * Returns a predicate that checks a value against its own expiry, the collection's, and the flush mark.
+ * Returns a predicate that checks a value against its own expiry, the collection's, and flushes.
  * @param head the head row's siblings, which contain the expiry marker
  */
 export function isAliveIn(
   head: readonly Sibling<SiblingValue>[],
-  wall: number,
-  flushedUpTo: Timestamp,
+  visibility: Visibility,
 ): (sibling: Sibling<SiblingValue>) => boolean {
-  return isAliveSince(lifetimeAt(head, wall, flushedUpTo).begunAt, wall, flushedUpTo);
+  return isAliveSince(lifetimeAt(head, visibility).begunAt, visibility);
 }
 
-function isAliveSince(
-  begunAt: number,
-  wall: number,
-  flushedUpTo: Timestamp,
-): (sibling: Sibling<SiblingValue>) => boolean {
+function isAliveSince(begunAt: number, visibility: Visibility): (sibling: Sibling<SiblingValue>) => boolean {
   return ({ event, name, value }) =>
-    (value.expireAt === 0 || value.expireAt > wall) &&
+    (value.expireAt === 0 || value.expireAt > visibility.wall) &&
     !(name !== undefined && (value.origin ?? event).time < begunAt) &&
     !isMarkerName(name) &&
-    !isFlushed(event, flushedUpTo);
-}
-
-function isFlushed(event: WriteEvent, flushedUpTo: Timestamp): boolean {
-  return (
-    event.time <= timestampTime(flushedUpTo) && compareTimestamps(encodeTimestamp(event), flushedUpTo) <= 0
-  );
+    !visibility.isFlushed(event);
 }
 
 /**
  * Hides a chunked string whose anchor is gone. A concurrent SET, DEL or flush removes the chunks that were written before it,
  * but not later ones, which alone would be fragments of a string. It also removes the anchor, which is as old as the oldest chunk.
  */
-function withoutLooseChunks(set: RowVersions, wall: number, flushedUpTo: Timestamp): RowVersions {
+function withoutLooseChunks(set: RowVersions, visibility: Visibility): RowVersions {
   if (!set.siblings.some(isOfChunks)) return set;
-  const { begunAt } = lifetimeAt(set.siblings, wall, flushedUpTo);
+  const { begunAt } = lifetimeAt(set.siblings, visibility);
   const isAnchor = ({ name, event }: Sibling<SiblingValue>): boolean =>
-    name === ANCHOR_NAME && event.time >= begunAt && !isFlushed(event, flushedUpTo);
+    name === ANCHOR_NAME && event.time >= begunAt && !visibility.isFlushed(event);
   if (set.siblings.some(isAnchor)) return set;
   return { ...set, siblings: set.siblings.filter((sibling) => !isOfChunks(sibling)) };
 }
@@ -719,23 +700,18 @@ function isOfChunks({ name = '' }: Sibling<SiblingValue>): boolean {
 }
 
 /** If the string is a counter, replaces its concurrent values and the register by the plain value that they make. */
-function withJoinedCounter(set: RowVersions, flushedUpTo: Timestamp): RowVersions {
+function withJoinedCounter(set: RowVersions, visibility: Visibility): RowVersions {
   const isCounter = ({ name }: Sibling<SiblingValue>): boolean => name === COUNTER_NAME;
   if (!set.siblings.some(isCounter)) return set;
   const { vector, register } = set;
-  const unflushed = set.siblings.filter((one) => isCounter(one) && !isFlushed(one.event, flushedUpTo));
+  const unflushed = set.siblings.filter((one) => isCounter(one) && !visibility.isFlushed(one.event));
   const siblings = set.siblings.filter((one) => !isCounter(one));
   const isSeen = ({ value }: Sibling<SiblingValue>): boolean => hasBaseFrom(value.counter!, register!.event);
   const isEvicted = register?.value === undefined && register?.expireAt === evictedMark;
   const counters = isEvicted ? afterEviction(unflushed, register.event, isSeen) : unflushed;
   if (counters.length === 0) return { vector, register, siblings };
   const writes: CounterWrite[] = counters.map(({ value }) => value);
-  if (
-    register !== undefined &&
-    !isEvicted &&
-    !counters.some(isSeen) &&
-    !isFlushed(register.event, flushedUpTo)
-  )
+  if (register !== undefined && !isEvicted && !counters.some(isSeen) && !visibility.isFlushed(register.event))
     writes.push({ value: register.value?.value, expireAt: register.expireAt, origin: register.event });
   const joined = writes.length === 1 ? counters[0]!.value : joinCounters(writes, KIND_STRING);
   const { event } = counters.reduce((a, b) => (compareEvents(a.event, b.event) < 0 ? b : a));
@@ -761,10 +737,10 @@ function afterEviction(
 }
 
 /** Returns what a reader sees of a version set: the values that are neither expired nor flushed. */
-export function liveSet(set: RowVersions, wall: number, flushedUpTo: Timestamp): LiveSet {
-  const { siblings, register } = withJoinedCounter(withoutLooseChunks(set, wall, flushedUpTo), flushedUpTo);
-  const { declared, isOver, begunAt } = lifetimeAt(siblings, wall, flushedUpTo);
-  const isAlive = isAliveSince(begunAt, wall, flushedUpTo);
+export function liveSet(set: RowVersions, visibility: Visibility): LiveSet {
+  const { siblings, register } = withJoinedCounter(withoutLooseChunks(set, visibility), visibility);
+  const { declared, isOver, begunAt } = lifetimeAt(siblings, visibility);
+  const isAlive = isAliveSince(begunAt, visibility);
   const live = siblings.filter(isAlive);
   if (register?.value !== undefined) {
     const plain = { event: register.event, value: register.value };
@@ -791,10 +767,10 @@ export function liveSet(set: RowVersions, wall: number, flushedUpTo: Timestamp):
 /** Returns a row's visible plain values, newest first. A collection appears as one empty value. */
 export function liveVersions(
   row: Row | undefined,
-  wall: number,
-  flushedUpTo: Timestamp,
+  at: Visibility | number,
+  flushedUpTo?: Timestamp,
 ): Sibling<SiblingValue>[] {
-  const { kind, expireAt, newest, siblings } = liveSet(versionsOfRow(row), wall, flushedUpTo);
+  const { kind, expireAt, newest, siblings } = liveSet(versionsOfRow(row), Visibility.from(at, flushedUpTo));
   if (newest !== undefined && kind !== KIND_STRING)
     return [{ event: newest, value: { kind, value: bodyNone, expireAt } }];
   return siblings.toSorted((a, b) => compareEvents(b.event, a.event));

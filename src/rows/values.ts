@@ -2,18 +2,20 @@
 
 import { Collection } from './collection.ts';
 import { EncodedValues } from './encoded-values.ts';
-import { type Row, TIMESTAMP_NONE, type Timestamp } from './row.ts';
+import type { Row, Timestamp } from './row.ts';
 import { versionsOfRow } from './siblings.ts';
+import { ALL_VISIBLE, Visibility } from './visibility.ts';
 
 export type Values = Collection | EncodedValues;
 
 /** Reads the values in place if possible. @throws CodedError if the row is malformed */
-export function valuesOfRow(row: Row | undefined, wall: number, flushedUpTo: Timestamp): Values {
-  const encoded = row && EncodedValues.of(row, wall, flushedUpTo);
-  return encoded ?? new Collection(versionsOfRow(row), wall, flushedUpTo);
+export function valuesOfRow(row: Row | undefined, at: Visibility | number, flushedUpTo?: Timestamp): Values {
+  const visibility = Visibility.from(at, flushedUpTo);
+  const encoded = row && EncodedValues.of(row, visibility);
+  return encoded ?? new Collection(versionsOfRow(row), visibility);
 }
 
 /** Returns the values with all the orders and ranges of a collection, for reading. */
 export function collectionOf(values: Values): Collection {
-  return values instanceof Collection ? values : new Collection(values, 0, TIMESTAMP_NONE);
+  return values instanceof Collection ? values : new Collection(values, ALL_VISIBLE);
 }

@@ -14,8 +14,9 @@ import { Layout } from '../../src/rows/layout.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import { KIND_HASH, KIND_LIST, KIND_SET, KIND_SORTED_SET } from '../../src/rows/names.ts';
 import { isAliveInPart } from '../../src/rows/parts.ts';
-import { type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
+import type { Row } from '../../src/rows/row.ts';
 import { versionsOfRow } from '../../src/rows/siblings.ts';
+import { Visibility } from '../../src/rows/visibility.ts';
 import { openFrom } from '../support/parts.ts';
 
 const rowKey = rowKeyOf('k');
@@ -44,7 +45,7 @@ class Rows {
 
   open(): Collection {
     const head = versionsOfRow(this.rows.get(rowKey));
-    const collection = new Collection(head, this.wall, TIMESTAMP_NONE);
+    const collection = new Collection(head, new Visibility(this.wall));
     collection.maySplit = true;
     return openFrom(collection, head, rowKey, this.rows, this.wall);
   }
@@ -61,7 +62,7 @@ class Rows {
   }
 
   applyTo(cached: Collection): void {
-    const isAlive = isAliveInPart(versionsOfRow(this.rows.get(rowKey)), this.wall, TIMESTAMP_NONE);
+    const isAlive = isAliveInPart(versionsOfRow(this.rows.get(rowKey)), new Visibility(this.wall));
     for (const [key, row] of this.rows)
       if (key !== rowKey) cached.loadPart(key.slice(rowKey.length), row, isAlive);
     cached.expire(this.wall);

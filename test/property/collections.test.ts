@@ -13,8 +13,9 @@ import { Collection } from '../../src/rows/collection.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
 import { KIND_HASH } from '../../src/rows/names.ts';
-import { type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
+import type { Row } from '../../src/rows/row.ts';
 import { versionsOfRow } from '../../src/rows/siblings.ts';
+import { ALL_VISIBLE, Visibility } from '../../src/rows/visibility.ts';
 
 const rowKey = rowKeyOf('h');
 const replicaCount = 3;
@@ -63,7 +64,7 @@ function expectedFields(known: ReadonlySet<Written>): Record<string, string> {
 }
 
 function fieldsOf(row: Row | undefined): Record<string, string> {
-  const hash = new Collection(versionsOfRow(row), 0, TIMESTAMP_NONE);
+  const hash = new Collection(versionsOfRow(row), ALL_VISIBLE);
   return Object.fromEntries(hash.names().map((name) => [name, byteString(hash.get(name)!.value)]));
 }
 
@@ -82,7 +83,7 @@ function checkHistory(history: readonly Step[], merge: Merge): void {
     time++;
     const event: WriteEvent = { time, logical: 0, actor: actor + 1, counter: time };
     const versions = versionsOfRow(replica.row);
-    const hash = new Collection(versions, 0, TIMESTAMP_NONE);
+    const hash = new Collection(versions, ALL_VISIBLE);
     hash.kindNew = KIND_HASH;
     const before = [...replica.known];
     for (const [name, value] of changes) {
@@ -131,7 +132,7 @@ describe('collections', () => {
       act: (hash: Collection) => void,
     ): Row => {
       const versions = versionsOfRow(row);
-      const hash = new Collection(versions, time, TIMESTAMP_NONE);
+      const hash = new Collection(versions, new Visibility(time));
       hash.kindNew = KIND_HASH;
       act(hash);
       const event = { time, logical: 0, actor, counter: ++counter };
@@ -145,7 +146,7 @@ describe('collections', () => {
     const other = change(created, 20, 2, set('b'));
     const recreated = change(created, 60, 1, set('c'));
     const names = (row: Row, time: number) =>
-      new Collection(versionsOfRow(row), time, TIMESTAMP_NONE).names().join('');
+      new Collection(versionsOfRow(row), new Visibility(time)).names().join('');
     assert.equal(names(mergeRows(rowKey, created, other), 40), 'ab');
     assert.equal(names(mergeRows(rowKey, recreated, other), 60), 'c');
     const extended = change(recreated, 70, 1, (hash) => {

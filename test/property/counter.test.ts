@@ -21,9 +21,9 @@ import {
   type Row,
   rowLogical,
   rowTime,
-  TIMESTAMP_NONE,
 } from '../../src/rows/row.ts';
 import { versionsOfRow } from '../../src/rows/siblings.ts';
+import { ALL_VISIBLE } from '../../src/rows/visibility.ts';
 
 const { DURE_TEST_RUNS: runs = '500' } = process.env;
 const rowKey = rowKeyOf('n');
@@ -48,7 +48,7 @@ function check(seed: number, { visibleString, stringCounterOf, counterChangeOf }
     ...({ row: undefined, seen: new Set() } as State),
     ...{ actor: at + 1, hlc: new Hlc(), skew: prng.below(12) },
   }));
-  const visible = ({ row }: State) => visibleString(versionsOfRow(row), 0, TIMESTAMP_NONE);
+  const visible = ({ row }: State) => visibleString(versionsOfRow(row), ALL_VISIBLE);
   const numberAt = (site: State) => BigInt(byteString(visible(site).value ?? bytesOf('0')));
   const merge = (site: (typeof sites)[0], { row, seen }: State) => {
     if (row === undefined) return;

@@ -15,8 +15,9 @@ import { mergeRows } from '../../src/rows/merge.ts';
 import { DELETED_NAME, KIND_HASH, KIND_SET, letterOf } from '../../src/rows/names.ts';
 import { seriesOf } from '../../src/rows/part.ts';
 import { isAliveInPart, seriesIn } from '../../src/rows/parts.ts';
-import { type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
+import type { Row } from '../../src/rows/row.ts';
 import { rowOfVersions, versionsOfRow } from '../../src/rows/siblings.ts';
+import { ALL_VISIBLE } from '../../src/rows/visibility.ts';
 import { openFrom } from '../support/parts.ts';
 
 const rowKey = rowKeyOf('h');
@@ -40,7 +41,7 @@ function receive(rows: Rows, key: RowKey, row: Row, mergeRow: Merge): void {
 
 function open(rows: Rows): Collection {
   const head = versionsOfRow(rows.get(rowKey));
-  const collection = new Collection(head, 0, TIMESTAMP_NONE, limits);
+  const collection = new Collection(head, ALL_VISIBLE, limits);
   collection.maySplit = true;
   return openFrom(collection, head, rowKey, rows, 0, earlier.get(rows));
 }
@@ -49,9 +50,9 @@ function open(rows: Rows): Collection {
 function valuesIn(rows: Rows): Map<string, string[]> {
   const head = versionsOfRow(rows.get(rowKey));
   const values: Map<string, string[]> = new Map();
-  const collection = new Collection(head, 0, TIMESTAMP_NONE);
+  const collection = new Collection(head, ALL_VISIBLE);
   if (collection.kind === 0) return values;
-  const isAlive = isAliveInPart(head, 0, TIMESTAMP_NONE);
+  const isAlive = isAliveInPart(head, ALL_VISIBLE);
   const series = seriesIn(head.siblings, collection.kind);
   for (const [key, row] of rows) {
     if (key !== rowKey && !series.has(seriesOf(key.slice(rowKey.length)))) continue;
@@ -93,14 +94,14 @@ function checkRun(random: Prng, mergeRow: Merge, coverage: Coverage): void {
   const change = (at: number): void => {
     const rows = replicas[at]!;
     let collection = open(rows);
-    if (!collection.hasAll(versionsOfRow(rows.get(rowKey)), 0, TIMESTAMP_NONE)) {
+    if (!collection.hasAll(versionsOfRow(rows.get(rowKey)), ALL_VISIBLE)) {
       for (const other of replicas) exchange(rows, other);
       collection = open(rows);
     }
     const before = cached[at];
     const head = versionsOfRow(rows.get(rowKey));
-    if (before?.refresh(head, 0, TIMESTAMP_NONE) === true) {
-      const isAlive = isAliveInPart(head, 0, TIMESTAMP_NONE);
+    if (before?.refresh(head, ALL_VISIBLE) === true) {
+      const isAlive = isAliveInPart(head, ALL_VISIBLE);
       for (const [key, row] of rows)
         if (key !== rowKey) before.loadPart(key.slice(rowKey.length), row, isAlive);
       assert.deepEqual(
@@ -154,7 +155,7 @@ function checkRun(random: Prng, mergeRow: Merge, coverage: Coverage): void {
     cached[at]?.readParts((element) => rows.get(rowKey + element));
     assert.deepEqual(shownIn(open(rows)), shown, 'the written rows read back as the collection');
     assert.ok(
-      open(rows).hasAll(versionsOfRow(rows.get(rowKey)), 0, TIMESTAMP_NONE),
+      open(rows).hasAll(versionsOfRow(rows.get(rowKey)), ALL_VISIBLE),
       'the written rows include every part',
     );
   };
@@ -251,7 +252,7 @@ describe('collections that span several rows', () => {
       const rows = collection.rowsOfChange(rowKey, versionsOfRow(seen), versionsOfRow(held), event);
       return rows.get(rowKey)!;
     };
-    const read = (row?: Row): Collection => new Collection(versionsOfRow(row), 0, TIMESTAMP_NONE);
+    const read = (row?: Row): Collection => new Collection(versionsOfRow(row), ALL_VISIBLE);
     const own = write(read(), 'own', 1, undefined);
     const held = mergeRows(rowKey, own, write(read(), 'unseen', 2, undefined));
     const collection = read(own);
@@ -267,7 +268,7 @@ describe('collections that span several rows', () => {
 describe('a queue that spans several rows', () => {
   test('does not gain rows when it is repeatedly filled and emptied', () => {
     const rows: Rows = new Map();
-    const collection = new Collection(versionsOfRow(undefined), 0, TIMESTAMP_NONE);
+    const collection = new Collection(versionsOfRow(undefined), ALL_VISIBLE);
     collection.maySplit = true;
     collection.kindNew = KIND_HASH;
     let time = 0;

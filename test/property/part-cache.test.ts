@@ -12,12 +12,13 @@ import { KIND_HASH } from '../../src/rows/names.ts';
 import { type Entry, Part } from '../../src/rows/part.ts';
 import { PartCache } from '../../src/rows/part-cache.ts';
 import { PART_LIMITS } from '../../src/rows/parts.ts';
-import { type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
+import type { Row } from '../../src/rows/row.ts';
 import { versionsOfRow } from '../../src/rows/siblings.ts';
+import { ALL_VISIBLE } from '../../src/rows/visibility.ts';
 
 function rowWith(value: string, time: number): Row {
   const none = versionsOfRow(undefined);
-  const hash = new Collection(none, 0, TIMESTAMP_NONE);
+  const hash = new Collection(none, ALL_VISIBLE);
   hash.kindNew = KIND_HASH;
   hash.set('field', bytesOf(value));
   const event = { actor: 1, counter: time, time, logical: 0 };

@@ -11,6 +11,7 @@ import { mergeRows } from '../../src/rows/merge.ts';
 import { KIND_HASH, KIND_LIST, KIND_STREAM } from '../../src/rows/names.ts';
 import { encodeRow, encodeTimestamp, type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import { LazyVersions, lazyVersionsOfRow, type RowVersions, versionsOfRow } from '../../src/rows/siblings.ts';
+import { ALL_VISIBLE, Visibility } from '../../src/rows/visibility.ts';
 import { textBody } from '../support/pumped-values.ts';
 
 const rowKey = rowKeyOf('h');
@@ -75,7 +76,7 @@ test('splicing a row equals decoding it, through expiry, flushes, merges, new wr
       const seed = prng.u32();
       const isWrittenTwice = prng.chance(0.1);
       const write = (set: RowVersions) => {
-        const collection = new Collection(set, wall, flushedUpTo, limits);
+        const collection = new Collection(set, new Visibility(wall, flushedUpTo), limits);
         change(collection, seed, time);
         const before = shown(collection);
         const written = collection.rowsOfChange(rowKey, set, set, event, prune);
@@ -114,7 +115,7 @@ test('splicing the head row of a large collection equals decoding it', () => {
     const kind = prng.pick([KIND_HASH, KIND_LIST, KIND_STREAM]);
     const writers = [false, true].map((isLazy) => {
       const rows = new Map<string, Row>();
-      const collection = new Collection(versionsOfRow(undefined), 0, TIMESTAMP_NONE, limits);
+      const collection = new Collection(versionsOfRow(undefined), ALL_VISIBLE, limits);
       return { isLazy, rows, collection: Object.assign(collection, { kindNew: kind, maySplit: true }) };
     });
     for (let time = 1; time <= 80; time++) {

@@ -11,6 +11,7 @@ import { KIND_HASH, KIND_SET, KIND_STREAM } from '../../src/rows/names.ts';
 import { encodeRow, encodeTimestamp, type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
 import { versionsOfRow } from '../../src/rows/siblings.ts';
 import { type Values, valuesOfRow } from '../../src/rows/values.ts';
+import { Visibility } from '../../src/rows/visibility.ts';
 import { textBody } from '../support/pumped-values.ts';
 
 const rowKey = rowKeyOf('h');
@@ -36,7 +37,7 @@ function changed(prng: Prng, row: Row | undefined, actor: number, time: number):
   const event = { time, logical: 0, actor, counter: time };
   if (prng.chance(0.02)) return encodeRow(rowKey, textBody('plain'), event);
   const set = versionsOfRow(row);
-  const collection = new Collection(set, time, TIMESTAMP_NONE, limits);
+  const collection = new Collection(set, new Visibility(time), limits);
   if (!collection.isCollection || collection.isClosed || prng.chance(0.05)) collection.clear();
   collection.kindNew = prng.pick([KIND_HASH, KIND_HASH, KIND_SET, KIND_STREAM]);
   collection.maySplit = prng.chance(0.3);
@@ -67,8 +68,8 @@ test('values read in place equal the decoded collection, through expiry, flushes
       const wall = time + prng.below(4);
       const flush = { time: 1 + prng.below(time), logical: 0, actor: prng.below(4), counter: 0 };
       const flushedUpTo = prng.chance(0.2) ? encodeTimestamp(flush) : TIMESTAMP_NONE;
-      const values = valuesOfRow(row, wall, flushedUpTo);
-      const expected = new Collection(versionsOfRow(row), wall, flushedUpTo);
+      const values = valuesOfRow(row, new Visibility(wall, flushedUpTo));
+      const expected = new Collection(versionsOfRow(row), new Visibility(wall, flushedUpTo));
       assert.deepEqual(shown(values), shown(expected), `run ${run}, time ${time}`);
       paths[values instanceof Collection ? 'collection' : 'inRow']++;
     }

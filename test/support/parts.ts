@@ -4,8 +4,9 @@ import assert from 'node:assert/strict';
 import type { Collection } from '../../src/rows/collection.ts';
 import type { RowKey } from '../../src/rows/key.ts';
 import { isAliveInPart } from '../../src/rows/parts.ts';
-import { type Row, TIMESTAMP_NONE } from '../../src/rows/row.ts';
+import type { Row } from '../../src/rows/row.ts';
 import type { RowVersions } from '../../src/rows/siblings.ts';
+import { Visibility } from '../../src/rows/visibility.ts';
 
 /**
  * Loads the parts of a collection, if it has any.
@@ -21,7 +22,7 @@ export function openFrom(
   earlier: ReadonlyMap<RowKey, Row> = new Map(),
 ): Collection {
   if (!collection.isClosed) return collection;
-  const isAlive = isAliveInPart(head, wall, TIMESTAMP_NONE);
+  const isAlive = isAliveInPart(head, new Visibility(wall));
   collection.readParts((element) => rows.get(rowKey + element));
   for (const [key, row] of [...earlier, ...rows])
     if (key.startsWith(rowKey) && key !== rowKey) collection.loadPart(key.slice(rowKey.length), row, isAlive);

@@ -12,7 +12,7 @@ import { PIECE_BYTES } from '../../src/rdb/value-scanner.ts';
 import { readValue } from '../../src/rdb/values.ts';
 import { Collection } from '../../src/rows/collection.ts';
 import { KIND_LIST } from '../../src/rows/names.ts';
-import { TIMESTAMP_NONE } from '../../src/rows/row.ts';
+import { Visibility } from '../../src/rows/visibility.ts';
 
 /** Parses a whole file. Each chunk is overwritten after use. @param chunkBytes returns the size of the next chunk */
 export function parseRdb(
@@ -52,7 +52,7 @@ export function piecesByKey(items: readonly RdbItem[]): Map<string, KeyPiece[]> 
 /** Decodes a value as RESTORE does. */
 function decoded(version: number, payload: Uint8Array): Collection | Uint8Array {
   const reader = new RdbReader(payload, Number.POSITIVE_INFINITY);
-  const collection = new Collection(emptySet(), 1000, TIMESTAMP_NONE);
+  const collection = new Collection(emptySet(), new Visibility(1000));
   let logical = 0;
   collection.mark = () => ({ time: 1000, logical: logical++, actor: 1 });
   const text = readValue(version, reader, (kind) => {

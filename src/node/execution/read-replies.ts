@@ -4,10 +4,10 @@ import { CodedError, caught } from '../../base/errors.ts';
 import type { Policy } from '../../policy/policy.ts';
 import type { RowKey } from '../../rows/key.ts';
 import { isTombstone, type Row } from '../../rows/row.ts';
-import { withoutFlushed } from '../../rows/siblings.ts';
+import { isSiblingsRow, withoutFlushed } from '../../rows/siblings.ts';
 import type { ReadDone } from '../api/api.ts';
 import type { ExecutionLane } from './dependencies.ts';
-import { visibleFlushMark, visibleRow } from './transactions/visible-value.ts';
+import { readVisibility, visibleRow } from './transactions/visible-value.ts';
 
 /**
  * Returns a callback that takes the stored row, and answers with the visible one.
@@ -45,9 +45,10 @@ function replyOf(
   row: Row | undefined,
 ): Row | CodedError | undefined {
   if (!raw) return visibleRow(lane, rowKey, row, policy);
+  if (row === undefined || !isSiblingsRow(row)) return row;
   // Remove the values that a flush has deleted. The node that forwarded the read may not know of the flush yet, and would
   // return them to its client.
-  return row && withoutFlushed(rowKey, row, visibleFlushMark(lane, rowKey, row, policy));
+  return withoutFlushed(rowKey, row, readVisibility(lane, rowKey, row, policy));
 }
 
 /** Answers with the result of `decode`, or with its error, since a row from a peer may be malformed. */

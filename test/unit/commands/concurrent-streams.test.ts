@@ -10,9 +10,10 @@ import { Collection } from '../../../src/rows/collection.ts';
 import { rowKeyOf } from '../../../src/rows/key.ts';
 import { mergeRows } from '../../../src/rows/merge.ts';
 import { KIND_STREAM } from '../../../src/rows/names.ts';
-import { type Row, TIMESTAMP_NONE } from '../../../src/rows/row.ts';
+import type { Row } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import { ID_MAX, ID_MIN, idOf, Stream } from '../../../src/rows/stream.ts';
+import { ALL_VISIBLE } from '../../../src/rows/visibility.ts';
 import { seed } from '../../support/seed.ts';
 
 const rowKey = rowKeyOf('s');
@@ -34,7 +35,7 @@ class Side {
 
   #change<T>(run: (stream: Stream, values: Collection) => T): T {
     const versions = versionsOfRow(this.row);
-    const values = new Collection(versions, 0, TIMESTAMP_NONE);
+    const values = new Collection(versions, ALL_VISIBLE);
     values.kindNew = KIND_STREAM;
     values.mark = () => ({ time: 100 + this.#counter, logical: 0, actor: this.#actor });
     Object.defineProperty(values, 'hasParts', { value: this.isLarge });
@@ -262,7 +263,7 @@ describe('a fallback node that has handed off its entries', () => {
 
 describe('a backlog that several writers added, as after a failover', () => {
   it('is delivered in order, without reading the delivered entries again', (test) => {
-    const values = new Collection(versionsOfRow(undefined), 0, TIMESTAMP_NONE);
+    const values = new Collection(versionsOfRow(undefined), ALL_VISIBLE);
     values.kindNew = KIND_STREAM;
     values.maySplit = true;
     const stream = new Stream(values);

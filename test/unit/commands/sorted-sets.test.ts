@@ -11,8 +11,8 @@ import {
 } from '../../../src/commands/sorted-sets/score-order.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { KIND_SORTED_SET } from '../../../src/rows/names.ts';
-import { TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
+import { ALL_VISIBLE } from '../../../src/rows/visibility.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
 
@@ -46,7 +46,7 @@ it('a script gets members and scores as a flat array, even for a RESP3 client', 
 
 it('the order by score follows every change and rollback', () => {
   const random = new Prng(1);
-  const set = new Collection(versionsOfRow(undefined), 0, TIMESTAMP_NONE);
+  const set = new Collection(versionsOfRow(undefined), ALL_VISIBLE);
   set.kindNew = KIND_SORTED_SET;
   let saved = 0;
   for (let i = 0; i < 5000; i++) {

@@ -11,11 +11,11 @@ import { ValueDecoder } from '../../../src/rdb/values.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { setDocument } from '../../../src/rows/document.ts';
 import { KIND_JSON, KIND_STREAM } from '../../../src/rows/names.ts';
-import { TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { ID_MIN, idOf, Stream } from '../../../src/rows/stream.ts';
+import { ALL_VISIBLE } from '../../../src/rows/visibility.ts';
 
 function collectionOf(kind: number): Collection {
-  const collection = new Collection(emptySet(), 0, TIMESTAMP_NONE);
+  const collection = new Collection(emptySet(), ALL_VISIBLE);
   collection.kindNew = kind;
   collection.mark = () => ({ time: 1, logical: 0, actor: 1 });
   return collection;

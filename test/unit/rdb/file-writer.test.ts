@@ -13,14 +13,14 @@ import type { Mismatch } from '../../../src/rdb/target.ts';
 import { readValue } from '../../../src/rdb/values.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { KIND_HASH, KIND_STREAM } from '../../../src/rows/names.ts';
-import { TIMESTAMP_NONE } from '../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../src/rows/siblings.ts';
 import type { SnapshotKey } from '../../../src/rows/snapshot-key.ts';
 import { ID_MIN, idOf, Stream } from '../../../src/rows/stream.ts';
+import { ALL_VISIBLE } from '../../../src/rows/visibility.ts';
 import { openFrom } from '../../support/parts.ts';
 
 function collectionOf(kind: number): Collection {
-  const collection = new Collection(emptySet(), 0, TIMESTAMP_NONE);
+  const collection = new Collection(emptySet(), ALL_VISIBLE);
   collection.kindNew = kind;
   collection.maySplit = true;
   collection.mark = () => ({ time: 1, logical: 0, actor: 1 });
@@ -96,7 +96,7 @@ describe('an RDB record', () => {
       const rows = written.rowsOfChange('k', emptySet(), emptySet(), event);
       written.readParts((element) => rows.get(`k${element}`));
       const head = versionsOfRow(rows.get('k'));
-      const loaded = openFrom(new Collection(head, 0, TIMESTAMP_NONE), head, 'k', rows);
+      const loaded = openFrom(new Collection(head, ALL_VISIBLE), head, 'k', rows);
       for (const hash of [written, loaded]) {
         assert.deepEqual([hash.hasParts, hash.mayHaveExpiringValues], [fields > 3, expireAt > 0]);
         assert.equal(decode(encodeRecord(keyOf(hash), backup)).get('f2')!.expireAt, expireAt);

@@ -257,7 +257,7 @@ export class OpenCollections implements Collections {
     const { rowKey, collection, changed } = cached;
     const { replica, now, wall } = this.#lane().node;
     collection.rollBack(0);
-    const isAlive = collection.aliveInParts(versions, wall(), replica.flushes.of(rowKey));
+    const isAlive = collection.aliveInParts(versions, replica.visibilityOf(rowKey, wall()));
     if (isAlive === undefined) {
       this.evict(rowKey);
       return;
@@ -316,8 +316,8 @@ export class OpenCollections implements Collections {
     collection.rollBack(0);
     const isSameLeader = cached.pending === pending;
     cached.setPending(pending);
-    const flushedUpTo = replica.flushes.of(rowKey);
     const now = wall();
+    const visibility = replica.visibilityOf(rowKey, now);
     // The whole collection has expired. Values that a fast clock timestamped after the expiry survive,
     // scattered among the dead ones.
     if (collection.expireAt !== 0 && collection.expireAt <= now) return false;
@@ -326,14 +326,14 @@ export class OpenCollections implements Collections {
     const isSame = cached.timestamp !== undefined && compareRowTimestamp(head.row, cached.timestamp) === 0;
     if (!isSame) {
       cached.timestamp = undefined;
-      if (!collection.refresh(head.versions, now, flushedUpTo)) return false;
+      if (!collection.refresh(head.versions, visibility)) return false;
     }
     this.#cache.set(cached);
     // A leader's own writes are in the index already. Any other pending part comes with a new head row.
     if (!isSame || !isSameLeader)
       for (const key of pending?.pendingParts(rowKey) ?? []) changed.add(key.slice(rowKey.length));
     if (changed.size > 0) {
-      const isAlive = isAliveInPart(head.versions, now, flushedUpTo);
+      const isAlive = isAliveInPart(head.versions, visibility);
       const failure = failureOf(() => {
         for (const element of [...changed])
           cached.applyChanged(element, this.#rowOf(cached, element), isAlive);
@@ -343,7 +343,7 @@ export class OpenCollections implements Collections {
       if (collection.isLost && cached.damaged.size === 0) return false;
       if (failure !== undefined) throw failure;
     }
-    if (cached.timestamp === undefined && collection.hasAll(head.versions, now, flushedUpTo)) {
+    if (cached.timestamp === undefined && collection.hasAll(head.versions, visibility)) {
       collection.mayLackParts = false;
       this.complete(cached, head);
     }
@@ -433,7 +433,7 @@ export class OpenCollections implements Collections {
   #newEntry({ rowKey, versions }: Head, pending: PendingRows | undefined): CachedCollection {
     const { plans } = this.#lane();
     const { limits, replica, wall } = this.#lane().node;
-    const collection = new Collection(versions, wall(), replica.flushes.of(rowKey), limits.parts);
+    const collection = new Collection(versions, replica.visibilityOf(rowKey, wall()), limits.parts);
     const cached = new CachedCollection(rowKey, collection, replica.flushes.watch());
     cached.pending = pending;
     cached.isRemote = pending !== undefined && !plans.of(rowKeySlot(rowKey)).selfIsTarget;
@@ -453,7 +453,7 @@ export class OpenCollections implements Collections {
     if (series === undefined || others.length > 0) return undefined;
     const rows = this.#scanner.readAtOnce(rowKey, series, this.#partsPerIteration, bytesPerIteration);
     if (rows === undefined) return undefined;
-    const isAlive = isAliveInPart(versions, wall(), replica.flushes.of(rowKey));
+    const isAlive = isAliveInPart(versions, replica.visibilityOf(rowKey, wall()));
     const failure = failureOf(() => {
       cached.loadParts(rows, isAlive);
       while (!collection.open());
@@ -468,11 +468,10 @@ export class OpenCollections implements Collections {
   load(head: Head, pending: PendingRows | undefined): CachedCollection {
     const { replica, wall } = this.#lane().node;
     const { rowKey, versions } = head;
-    const flushedUpTo = replica.flushes.of(rowKey);
     const cached = this.#newEntry(head, pending);
     const { collection } = cached;
     this.#cache.set(cached);
-    const isAlive = isAliveInPart(versions, wall(), flushedUpTo);
+    const isAlive = isAliveInPart(versions, replica.visibilityOf(rowKey, wall()));
     /** Set if an entry's name was needed, and its row had changed or is damaged. */
     let failure: CodedError | undefined;
     const onScanEnd = (scanError?: CodedError): void => {

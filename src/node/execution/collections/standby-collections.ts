@@ -157,7 +157,7 @@ export class StandbyCollections {
     if (cached.waiting !== undefined || collection.changes > 0 || this.#collections.isInUse(rowKey)) return;
     try {
       const head = newestOf(replica, rowKey, undefined);
-      const isAlive = collection.aliveInParts(versionsOfRow(head), wall(), replica.flushes.of(rowKey));
+      const isAlive = collection.aliveInParts(versionsOfRow(head), replica.visibilityOf(rowKey, wall()));
       if (isAlive === undefined) {
         this.#cache.delete(rowKey);
         return;
@@ -184,7 +184,7 @@ export class StandbyCollections {
     if (cached === undefined || cached.waiting !== undefined) return false;
     try {
       const versions = versionsOfRow(newestOf(replica, rowKey, undefined));
-      return cached.collection.hasAll(versions, wall(), replica.flushes.of(rowKey));
+      return cached.collection.hasAll(versions, replica.visibilityOf(rowKey, wall()));
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return false;

@@ -9,7 +9,7 @@ import { emptySet } from '../../../causality/version-set.ts';
 import { Collection } from '../../../rows/collection.ts';
 import { deserializeInto, serializeCollection } from '../../../rows/collection-bytes.ts';
 import type { PartLimits } from '../../../rows/parts.ts';
-import { TIMESTAMP_NONE } from '../../../rows/row.ts';
+import { ALL_VISIBLE } from '../../../rows/visibility.ts';
 import type { CollectionDone, TransactionFunction } from '../../api/api.ts';
 
 /** Reserved: it must not collide with the update names of embedding applications. */
@@ -41,7 +41,7 @@ export function* decodeFetchedCollection(
   limits: PartLimits | undefined,
   done: CollectionDone,
 ): Steps<void> {
-  const collection = new Collection(emptySet(), 0, TIMESTAMP_NONE, limits);
+  const collection = new Collection(emptySet(), ALL_VISIBLE, limits);
   collection.maySplit = true;
   try {
     yield* deserializeInto(collection, reply);

@@ -9,12 +9,13 @@ import { changeIn, compareEvents } from '../../../causality/version-set.ts';
 import type { Collection } from '../../../rows/collection.ts';
 import { type CounterWrite, changedCounter } from '../../../rows/counter.ts';
 import { COUNTER_NAME, isMarkerName } from '../../../rows/names.ts';
-import { KIND_STRING, type RowBody, type Timestamp } from '../../../rows/row.ts';
+import { KIND_STRING, type RowBody } from '../../../rows/row.ts';
 import { liveSet, type RowVersions, rowOfVersions } from '../../../rows/siblings.ts';
+import type { Visibility } from '../../../rows/visibility.ts';
 
 /** Returns the visible value of a key that is a string or missing. For a missing one, that is the last plain write. */
-export function visibleString(versions: RowVersions, wall: number, flushedUpTo: Timestamp): CounterWrite {
-  const { siblings } = liveSet(versions, wall, flushedUpTo);
+export function visibleString(versions: RowVersions, visibility: Visibility): CounterWrite {
+  const { siblings } = liveSet(versions, visibility);
   const newest = siblings.toSorted((a, b) => compareEvents(a.event, b.event)).at(-1);
   if (newest === undefined)
     return { value: undefined, expireAt: 0, origin: versions.register?.event ?? { time: 0, logical: 0 } };

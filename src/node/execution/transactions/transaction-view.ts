@@ -49,6 +49,7 @@ import {
 } from '../../../rows/row.ts';
 import { seriesNamedBy } from '../../../rows/row-summary.ts';
 import { lazyVersionsOfRow, type RowVersions, versionsOfBody } from '../../../rows/siblings.ts';
+import { Visibility } from '../../../rows/visibility.ts';
 import type { Flush, ListingRequests } from '../../api/api.ts';
 import {
   KeyNotLoaded,
@@ -192,7 +193,11 @@ export class KeyState {
     const indexed = this.#indexed(lane, needsValues);
     if (indexed !== undefined && indexed.kind !== 0) this.#collection = indexed;
     else {
-      const head = new Collection(this.versions, wall, replica.flushes.of(this.rowKey), limits.parts);
+      const head = new Collection(
+        this.versions,
+        new Visibility(wall, replica.flushes.of(this.rowKey)),
+        limits.parts,
+      );
       // The index of a hash outlives its last field. A write to that index would make the dead parts those of the next collection.
       this.#collection = head.isClosed ? (indexed ?? head) : head;
     }
@@ -519,13 +524,12 @@ export class TransactionView implements KeysView {
     const { key } = state;
     const written = this.#writtenOf(state);
     const { collections, topology, n } = this.#lane;
-    const { limits, replica } = this.#lane.node;
-    const flushedUpTo = replica.flushes.of(state.rowKey);
+    const { limits } = this.#lane.node;
     const collection =
       written === undefined
         ? state.collection(this.#lane, this.wall, needsValues)
         : (written.collection ??
-          new Collection(versionsOfBody(written.body!), this.wall, flushedUpTo, limits.parts));
+          new Collection(versionsOfBody(written.body!), this.#visibilityOf(state), limits.parts));
     collection.argumentBytes = this.#keys.chargeCollection?.(collection.size) ?? 0;
     collection.maySplit = collections.maySplit(state.rowKey, this.#policies.isLogged);
     // Assigned through a local: V8 would allocate a directly assigned closure in the old generation, where it
@@ -553,8 +557,7 @@ export class TransactionView implements KeysView {
   chunks(key: ByteString): ChunkedString {
     const collection = this.collection(key);
     const state = this.#state(key);
-    const flushedUpTo = this.#lane.node.replica.flushes.of(state.rowKey);
-    if (collection.hasParts && !collection.hasAll(state.versions, this.wall, flushedUpTo))
+    if (collection.hasParts && !collection.hasAll(state.versions, this.#visibilityOf(state)))
       throw missingChunksError();
     return new ChunkedString(collection);
   }
@@ -597,6 +600,10 @@ export class TransactionView implements KeysView {
     if (isValueUnused || newest?.kind !== KIND_CHUNKED) return stored;
     const value = this.chunks(key).whole();
     return { versions: [{ ...newest, kind: KIND_STRING, value }], context: stored.context };
+  }
+
+  #visibilityOf({ rowKey }: KeyState): Visibility {
+    return new Visibility(this.wall, this.#lane.node.replica.flushes.of(rowKey));
   }
 
   flushMarkOf(key: ByteString): Timestamp {
@@ -666,7 +673,7 @@ export class TransactionView implements KeysView {
     if (written !== undefined && written.counter === undefined) return undefined;
     const before =
       written === undefined
-        ? visibleString(state.versions, this.wall, this.#lane.node.replica.flushes.of(state.rowKey))
+        ? visibleString(state.versions, this.#visibilityOf(state))
         : { ...written.body!, counter: written.counter };
     return stringCounterOf(before, body, isSum ? site : undefined, marksOf(this.#lane)(), this.wall);
   }

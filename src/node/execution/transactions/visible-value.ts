@@ -10,6 +10,7 @@ import type { RowKey } from '../../../rows/key.ts';
 import type { Row, RowBody, Timestamp } from '../../../rows/row.ts';
 import { encodeRow, isRowLive, KIND_TOMBSTONE, TIMESTAMP_NONE } from '../../../rows/row.ts';
 import { isSiblingsRow, lazyVersionsOfRow, liveVersions } from '../../../rows/siblings.ts';
+import { Visibility } from '../../../rows/visibility.ts';
 import type { Versions } from '../../api/api.ts';
 import type { ExecutionLane } from '../dependencies.ts';
 
@@ -30,6 +31,17 @@ export function visibleFlushMark(
   return isBefore ? TIMESTAMP_NONE : replica.flushes.of(rowKey);
 }
 
+/** Returns the visibility of the values in a row that was read. */
+export function readVisibility(
+  lane: ExecutionLane,
+  rowKey: RowKey,
+  row: Row | undefined,
+  policy: Policy,
+  wall: number = lane.node.wall(),
+): Visibility {
+  return new Visibility(wall, visibleFlushMark(lane, rowKey, row, policy));
+}
+
 /**
  * Returns the row that a single-value read sees, or undefined if nothing is live. Among siblings that is the
  * newest by timestamp, or a `siblings` error if the policy says so.
@@ -42,7 +54,7 @@ export function visibleRow(
   wall: number = lane.node.wall(),
 ): Row | undefined | CodedError {
   if (row === undefined || !isSiblingsRow(row)) return isRowLive(row, wall) ? row : undefined;
-  const versions = liveVersions(row, wall, visibleFlushMark(lane, rowKey, row, policy));
+  const versions = liveVersions(row, readVisibility(lane, rowKey, row, policy, wall));
   lane.node.siblings.monitor.read(lane.node.now(), rowKey, versions.length);
   const [newest] = versions;
   if (newest === undefined) return undefined;
@@ -65,7 +77,7 @@ export function visibleVersions(
   row: Row | undefined,
   policy: Policy,
 ): Versions {
-  const versions = liveVersions(row, lane.node.wall(), visibleFlushMark(lane, rowKey, row, policy));
+  const versions = liveVersions(row, readVisibility(lane, rowKey, row, policy));
   if (row !== undefined && isSiblingsRow(row)) {
     lane.node.siblings.monitor.read(lane.node.now(), rowKey, versions.length);
   }

@@ -34,13 +34,7 @@ import { decodeContext, latestOf, reaffirmingOf, VECTOR_ENTRIES_MAX } from '../.
 import type { Collection, Prune } from '../../../rows/collection.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { Row, RowBody, Timestamp, TimestampParts } from '../../../rows/row.ts';
-import {
-  compareRowTimestamps,
-  compareTimestamps,
-  encodeTimestamp,
-  KIND_TOMBSTONE,
-  rowTimestamp,
-} from '../../../rows/row.ts';
+import { compareRowTimestamps, KIND_TOMBSTONE, rowTimestamp } from '../../../rows/row.ts';
 import { type RowVersions, rowOfVersions, siblingsBytesMax, versionsOfRow } from '../../../rows/siblings.ts';
 import type { NodeCounters } from '../../api/counters.ts';
 import type { NodeLimits } from '../../api/options.ts';
@@ -149,11 +143,10 @@ export class SiblingComposer {
     const isReplica = replicas.includes(context.self);
     const current = isReplica ? context.replica.current(rowKey) : context.hints.current(rowKey, replicas);
     const wall = context.wall();
-    const flushedUpTo = context.replica.flushes.of(rowKey);
+    const visibility = context.replica.visibilityOf(rowKey, wall);
     const living = withoutDead(
       versionsOfRow(current),
-      (event, { expireAt }) =>
-        (expireAt !== 0 && expireAt <= wall) || compareTimestamps(encodeTimestamp(event), flushedUpTo) <= 0,
+      (event, { expireAt }) => (expireAt !== 0 && expireAt <= wall) || visibility.isFlushed(event),
     );
     const event = this.#eventOf(context, rowKey, isReplica, living.vector, timestamp);
     const unpruned = writeInto(living, seen, event, body.kind === KIND_TOMBSTONE ? undefined : body);

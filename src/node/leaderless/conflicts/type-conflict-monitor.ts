@@ -13,15 +13,9 @@ import type { Log } from '../../../ports/log.ts';
 import type { TypeWatcher } from '../../../replica/replica-options.ts';
 import { isHeadKey, type RowKey } from '../../../rows/key.ts';
 import { isCollectionKind } from '../../../rows/names.ts';
-import {
-  compareRowTimestamp,
-  isRowLive,
-  type Row,
-  rowKind,
-  rowTime,
-  type Timestamp,
-} from '../../../rows/row.ts';
+import { isRowLive, type Row, rowKind, rowTime } from '../../../rows/row.ts';
 import { isSiblingsRow, liveSet, versionsOfRow, visibleKind } from '../../../rows/siblings.ts';
+import type { VisibilitySource } from '../../../rows/visibility.ts';
 import type { NodeCounters } from '../../api/counters.ts';
 import type { NodeLimits, NodePorts } from '../../api/options.ts';
 import { prefixOf } from '../../execution/versions/sibling-monitor.ts';
@@ -58,16 +52,16 @@ export class TypeConflictMonitor implements TypeWatcher {
     return this.#clock.wall() + this.#offset.ms - rowTime(row) > this.#lateMs;
   }
 
-  merged(rowKey: RowKey, current: Row, row: Row, merged: Row, flushedUpTo: Timestamp): void {
+  merged(rowKey: RowKey, current: Row, row: Row, merged: Row, rows: VisibilitySource): void {
     const one = rowKind(current);
     const other = rowKind(row);
     if (one === other || !(isCollectionKind(one) || isCollectionKind(other)) || !isHeadKey(rowKey)) return;
     if (visibleKind(current) === visibleKind(row)) return;
     const wall = this.#clock.wall();
-    if (!isRowLive(current, wall) || !isRowLive(row, wall) || compareRowTimestamp(current, flushedUpTo) <= 0)
-      return;
+    if (!isRowLive(current, wall) || !isRowLive(row, wall)) return;
     if (!isCollectionKind(rowKind(merged)) && !isCollectionKind(other) && !this.isLate(row)) return;
-    if (isSiblingsRow(merged) && !liveSet(versionsOfRow(merged), wall, flushedUpTo).hasHidden) return;
+    if (isSiblingsRow(merged) && !liveSet(versionsOfRow(merged), rows.visibilityOf(rowKey, wall)).hasHidden)
+      return;
     if (this.#isLinearizable(rowKey)) return;
     this.#counters.typeConflicts++;
     const now = this.#clock.monotonic();

@@ -185,7 +185,7 @@ export class AbandonedSeries {
     try {
       const row = replica.current(head);
       if (!seriesNamedBy(row).includes(id)) return false;
-      const { kind, siblings } = liveSet(versionsOfRow(row), time, replica.flushes.of(head));
+      const { kind, siblings } = liveSet(versionsOfRow(row), replica.visibilityOf(head, time));
       return seriesIn(siblings, kind).has(id);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;

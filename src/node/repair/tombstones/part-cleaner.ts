@@ -253,8 +253,7 @@ export class PartCleaner {
     const versions = versionsOfRow(head);
     const isAlive = isAliveInPart(
       versions,
-      this.#expiredBy(settledUpTo),
-      this.#context.replica.flushes.of(rowKey),
+      this.#context.replica.visibilityOf(rowKey, this.#expiredBy(settledUpTo)),
     );
     const isNamed = versions.siblings.some(({ name = '' }) => isSeriesName(name) && name.slice(1) === series);
     return isNamed ? isAlive : (sibling) => sibling.event.time > settledUpTo && isAlive(sibling);

@@ -8,7 +8,7 @@ import type { Storage } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { peekStored } from '../../../replica/stored-bytes.ts';
 import type { RowKey } from '../../../rows/key.ts';
-import { isRowIntact, isRowLive, type Row, rowTime, timestampTime } from '../../../rows/row.ts';
+import { isRowIntact, isRowLive, type Row, rowTime } from '../../../rows/row.ts';
 import { isSiblingsRow, liveVersions } from '../../../rows/siblings.ts';
 
 /** A page that follows skipped rows is short, because it may soon meet more, such as the change feed's rows of the next slot. */
@@ -95,16 +95,15 @@ export class ScanRunner {
    */
   isLive(rowKey: RowKey, row: Row, wall: number = this.#wall()): boolean {
     if (!isRowLive(row, wall) || this.#replica.isFlushed(rowKey, row)) return false;
-    const { flushes } = this.#replica;
-    if (flushes.changes === 0 || !isSiblingsRow(row)) return true;
+    if (!isSiblingsRow(row)) return true;
     // If values were written concurrently with a flush, all may be dead although the row is not. The next
     // write drops them.
-    const flushedUpTo = flushes.of(rowKey);
-    if (rowTime(row) > timestampTime(flushedUpTo) + inFlightMaxMs) return true;
+    const visibility = this.#replica.visibilityOf(rowKey, wall);
+    if (!visibility.mayBeFlushed(rowTime(row) - inFlightMaxMs)) return true;
     const stored = peekStored(this.#storage, rowKey);
     if (stored === undefined || !isRowIntact(rowKey, stored)) return true;
     try {
-      return liveVersions(stored, wall, flushedUpTo).length > 0;
+      return liveVersions(stored, visibility).length > 0;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return true; // A peer sent a malformed row.

@@ -5,7 +5,6 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import type { Steps } from '../../../base/steps.ts';
-import type { FlushMarks } from '../../../replica/flush-marks.ts';
 import { databaseOf, keyInDatabase } from '../../../ring/databases.ts';
 import { isInternalKey } from '../../../ring/internal-keys.ts';
 import { ChunkedString } from '../../../rows/chunked-string.ts';
@@ -18,6 +17,7 @@ import { isAliveInPart } from '../../../rows/parts.ts';
 import { isRowLive, KIND_STRING, type Row, rowExpireAt, rowTime, rowValue } from '../../../rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow } from '../../../rows/siblings.ts';
 import type { SnapshotKey } from '../../../rows/snapshot-key.ts';
+import type { VisibilitySource } from '../../../rows/visibility.ts';
 import { SnapshotOutdated } from '../../api/snapshot.ts';
 import { LOAD_IDLE_MS } from '../../execution/active-loads.ts';
 import type { PartStore } from './external-sort.ts';
@@ -79,16 +79,16 @@ interface LargeCollection {
 
 export class KeyAssembler {
   readonly #wall: number;
-  readonly #flushes: FlushMarks;
+  readonly #rows: VisibilitySource;
   readonly #parts: PartStore;
   readonly #isContinued: boolean;
   #large: LargeCollection | undefined = undefined;
 
   /** @param isContinued the change feed continues the snapshot, and its records assume every key that a client can see */
-  constructor(wall: number, flushes: FlushMarks, parts: PartStore, isContinued = false) {
+  constructor(wall: number, rows: VisibilitySource, parts: PartStore, isContinued = false) {
     this.#wall = wall - (isContinued ? expiredKeptMs : 0);
     this.#isContinued = isContinued;
-    this.#flushes = flushes;
+    this.#rows = rows;
     this.#parts = parts;
   }
 
@@ -124,11 +124,11 @@ export class KeyAssembler {
   }
 
   #addVersions(rowKey: RowKey, row: Row, keys: SnapshotKey[]): void {
-    const flushedUpTo = this.#flushes.of(rowKey);
+    const visibility = this.#rows.visibilityOf(rowKey, this.#wall);
     const versions = versionsOfRow(row);
-    const collection = new Collection(versions, this.#wall, flushedUpTo);
+    const collection = new Collection(versions, visibility);
     if (collection.kind === KIND_STRING) {
-      const [newest, ...siblings] = liveVersions(row, this.#wall, flushedUpTo).map(({ value }) => value);
+      const [newest, ...siblings] = liveVersions(row, visibility).map(({ value }) => value);
       const key = keyOf(rowKey, newest!.value, newest!.expireAt);
       keys.push(siblings.length === 0 ? key : { ...key, siblings });
       return;
@@ -144,8 +144,8 @@ export class KeyAssembler {
       this.#parts.clear();
       this.#large = {
         rowKey,
-        collection: new SortedCollection(versions, this.#wall, flushedUpTo, this.#parts),
-        isAlive: isAliveInPart(versions, this.#wall, flushedUpTo),
+        collection: new SortedCollection(versions, visibility, this.#parts),
+        isAlive: isAliveInPart(versions, visibility),
       };
     } else if (collection.size > 0) keys.push(keyOfCollection(rowKey, collection));
   }

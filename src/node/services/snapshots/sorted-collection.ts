@@ -16,7 +16,7 @@ import { joinCounters } from '../../../rows/counter.ts';
 import type { IsAlive } from '../../../rows/layout.ts';
 import { letterOf } from '../../../rows/names.ts';
 import { seriesOf } from '../../../rows/part.ts';
-import type { Row, Timestamp } from '../../../rows/row.ts';
+import type { Row } from '../../../rows/row.ts';
 import {
   compareNamed,
   liveSet,
@@ -26,6 +26,7 @@ import {
   versionsOfRow,
   writeEvent,
 } from '../../../rows/siblings.ts';
+import type { Visibility } from '../../../rows/visibility.ts';
 import {
   ExternalSort,
   type NamedRecord,
@@ -51,18 +52,12 @@ export class SortedCollection extends Collection {
   #bytes = 0;
   #hasExpiringValues = false;
 
-  constructor(
-    head: RowVersions,
-    wall: number,
-    flushedUpTo: Timestamp,
-    store: PartStore,
-    limits: SortLimits = SORT_LIMITS,
-  ) {
-    super(head, wall, flushedUpTo);
+  constructor(head: RowVersions, visibility: Visibility, store: PartStore, limits: SortLimits = SORT_LIMITS) {
+    super(head, visibility);
     this.#store = store;
     this.#sort = new ExternalSort(store, limits);
     this.#merge = this.#sort.merge((one, other) => this.#visibleOf(one, other));
-    this.#add(liveSet(head, wall, flushedUpTo).siblings);
+    this.#add(liveSet(head, visibility).siblings);
   }
 
   /** Each part may be loaded only once. */

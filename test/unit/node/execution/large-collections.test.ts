@@ -15,6 +15,7 @@ import { isHeadKey, rowKeyOf } from '../../../../src/rows/key.ts';
 import { KIND_HASH, KIND_LIST } from '../../../../src/rows/names.ts';
 import { isTombstone, type Row, TIMESTAMP_NONE } from '../../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../../src/rows/siblings.ts';
+import { Visibility } from '../../../../src/rows/visibility.ts';
 import { updatesWithEdit as updates } from '../../../support/edit-hash.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
 import { elect } from '../../../support/pumped-logs.ts';
@@ -297,7 +298,7 @@ it('a linearizable collection that is damaged on two of three replicas is repair
 it('an object of 10 KB is one row, unlike a list of that size and a hash of many fields', () => {
   const rowsOf = (kind: number, values: number, bytes: number): number => {
     const none = versionsOfRow(undefined);
-    const collection = new Collection(none, 1000, TIMESTAMP_NONE);
+    const collection = new Collection(none, new Visibility(1000));
     collection.maySplit = true;
     collection.kindNew = kind;
     for (const name of names(values)) collection.set(name, new Uint8Array(bytes));
@@ -311,7 +312,7 @@ it('an object of 10 KB is one row, unlike a list of that size and a hash of many
 
 it('a transaction that loads a collection sees its latest head, so that a delete covers all that it saw', () => {
   const rowKey = rowKeyOf('key');
-  const collection = new Collection(versionsOfRow(undefined), 1000, TIMESTAMP_NONE, limits.parts);
+  const collection = new Collection(versionsOfRow(undefined), new Visibility(1000), limits.parts);
   collection.maySplit = true;
   collection.kindNew = KIND_HASH;
   let head: Row | undefined;
@@ -335,7 +336,7 @@ it('a transaction that loads a collection sees its latest head, so that a delete
 
 it("a disk error while a part is read restarts the transaction, instead of becoming the command's reply", () => {
   const none = versionsOfRow(undefined);
-  const collection = new Collection(none, 1000, TIMESTAMP_NONE);
+  const collection = new Collection(none, new Visibility(1000));
   collection.maySplit = true;
   collection.kindNew = KIND_HASH;
   collection.set('field', new Uint8Array(30_000));

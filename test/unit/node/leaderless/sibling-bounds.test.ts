@@ -23,8 +23,9 @@ import { LOG_SILENT } from '../../../../src/ports/log.ts';
 import { decodeContext, encodeContext } from '../../../../src/rows/causal-context.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { mergeRows } from '../../../../src/rows/merge.ts';
-import { KIND_STRING, type Row, TIMESTAMP_NONE } from '../../../../src/rows/row.ts';
+import { KIND_STRING, type Row } from '../../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../../src/rows/siblings.ts';
+import { ALL_VISIBLE } from '../../../../src/rows/visibility.ts';
 import { PumpedCluster, textBody } from '../../../support/pumped-cluster.ts';
 
 const rowKey = rowKeyOf('cart');
@@ -44,7 +45,7 @@ class OneRow {
     this.#random = { u32: () => prng.u32() };
     this.#composer = new SiblingComposer(this.#random);
     this.#actor = drawActor(this.#random);
-    const replica = { current: () => this.row, flushes: { of: () => TIMESTAMP_NONE }, rowsReplaced: 0 };
+    const replica = { current: () => this.row, visibilityOf: () => ALL_VISIBLE, rowsReplaced: 0 };
     this.#context = {
       self: id,
       limits: NODE_LIMITS_DEFAULT,
@@ -190,7 +191,7 @@ describe('with contexts that are one step behind,', () => {
 test('a node that loses rows twice in one run reuses no dot, although its counters restart', () => {
   const composer = new SiblingComposer(new Prng(1));
   const identity = { actor: 1, hasCompleteHistory: false };
-  const replica = { current: () => undefined, flushes: { of: () => TIMESTAMP_NONE }, rowsReplaced: 0 };
+  const replica = { current: () => undefined, visibilityOf: () => ALL_VISIBLE, rowsReplaced: 0 };
   const own = { self: 'n1', limits: NODE_LIMITS_DEFAULT, counters: new NodeCounters(), identity, replica };
   const context = { ...own, now: () => 0, wall: () => wall } as unknown as ComposerContext;
   const writerOf = (counter: number): number => {

@@ -10,8 +10,9 @@ import { Collection } from '../../../../src/rows/collection.ts';
 import { mergeRows } from '../../../../src/rows/merge.ts';
 import { KIND_HASH } from '../../../../src/rows/names.ts';
 import { isAliveInPart } from '../../../../src/rows/parts.ts';
-import { type Row, TIMESTAMP_NONE } from '../../../../src/rows/row.ts';
+import type { Row } from '../../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../../src/rows/siblings.ts';
+import { ALL_VISIBLE } from '../../../../src/rows/visibility.ts';
 import { FilePartStore } from '../../../../src/transfer/file-part-store.ts';
 import { openFrom } from '../../../support/parts.ts';
 import { numbered, PumpedLoad, piecesOf, rdbValue } from '../../../support/pumped-loader.ts';
@@ -60,16 +61,16 @@ type Rows = ReadonlyMap<string, Row>;
 /** Returns the hash `k` as a node reads it. */
 function indexed(rows: Rows): Collection {
   const head = versionsOfRow(rows.get('k'));
-  return openFrom(new Collection(head, 0, TIMESTAMP_NONE), head, 'k', rows);
+  return openFrom(new Collection(head, ALL_VISIBLE), head, 'k', rows);
 }
 
 function sorted(rows: Rows, store: PartStore): Collection {
   const head = versionsOfRow(rows.get('k'));
-  const collection = new SortedCollection(head, 0, TIMESTAMP_NONE, store, {
+  const collection = new SortedCollection(head, ALL_VISIBLE, store, {
     runBytes: 5000,
     blockBytes: 200,
   });
-  const isAlive = isAliveInPart(head, 0, TIMESTAMP_NONE);
+  const isAlive = isAliveInPart(head, ALL_VISIBLE);
   for (const [key, row] of rows) if (key !== 'k') collection.loadPart(key.slice(1), row, isAlive);
   while (!collection.open());
   return collection;
