@@ -30,8 +30,8 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     description: 'rows written before a flush become visible if they arrive after it',
     patches: [
       {
-        file: 'src/replica/row-reader.ts',
-        original: 'return this.#flushes.covers(rowKey, row);',
+        file: 'src/replica/flush-marks.ts',
+        original: 'if (this.changes === 0 && this.feedFloor === TIMESTAMP_NONE) return false;',
         mutated: 'return false;',
       },
       {

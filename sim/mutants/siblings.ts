@@ -9,9 +9,9 @@ export const SIBLING_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'src/replica/row-merger.ts',
-        original: 'const arrived = this.#flushes.withoutFlushed(',
+        original: 'const arrived = this.#pipeline.flushes.withoutFlushed(',
         mutated:
-          'if (old !== undefined) return compareRowTimestamps(old, row) >= 0 ? old : row;\n    const arrived = this.#flushes.withoutFlushed(',
+          'if (old !== undefined) return compareRowTimestamps(old, row) >= 0 ? old : row;\n    const arrived = this.#pipeline.flushes.withoutFlushed(',
       },
     ],
   },

@@ -188,10 +188,8 @@ export class FlushMarks {
   /** Writes the common mark, and then the later ones as `writeFlushMarks` does. */
   write(writer: ByteWriter): void {
     writer.raw(this.least);
-    writeFlushMarks(
-      writer,
-      this.list().filter(({ database }) => database !== undefined),
-    );
+    const later = this.above.map(({ timestamp, database }) => flushMark(timestamp, database));
+    writeFlushMarks(writer, later);
   }
 
   /** Loads the marks from storage. Returns the keys of damaged records, whose marks are ignored. */

@@ -17,7 +17,6 @@ import {
   tombstoneOf,
 } from '../rows/row.ts';
 import type { Horizons } from './horizons.ts';
-import type { RowReader } from './row-reader.ts';
 import { peekStored } from './stored-bytes.ts';
 import { putRow, type StoredWaiter } from './write-batch.ts';
 import type { WritePipeline } from './write-pipeline.ts';
@@ -25,13 +24,11 @@ import type { WritePipeline } from './write-pipeline.ts';
 export class RowCleaner {
   readonly #storage: Storage;
   readonly #pipeline: WritePipeline;
-  readonly #reader: RowReader;
   readonly #horizons: Horizons;
 
-  constructor(storage: Storage, pipeline: WritePipeline, reader: RowReader, horizons: Horizons) {
+  constructor(storage: Storage, pipeline: WritePipeline, horizons: Horizons) {
     this.#storage = storage;
     this.#pipeline = pipeline;
-    this.#reader = reader;
     this.#horizons = horizons;
   }
 
@@ -51,7 +48,10 @@ export class RowCleaner {
       if (current === undefined || !isRowIntact(key, current) || compareRowTimestamps(current, value) !== 0)
         continue;
       if (!dead) putRow(this.#pipeline.open, key, tombstoneOf(key, value));
-      else if (this.#reader.isFlushed(key, value) || this.#horizons.mayCollect(rowKeySlot(key), value)) {
+      else if (
+        this.#pipeline.flushes.covers(key, value) ||
+        this.#horizons.mayCollect(rowKeySlot(key), value)
+      ) {
         this.#pipeline.addBlindWrite(key, undefined);
       } else continue;
       cleaned++;

@@ -20,7 +20,6 @@ import {
   rowTime,
 } from '../rows/row.ts';
 import { isSiblingsRow } from '../rows/siblings.ts';
-import type { FlushMarks } from './flush-marks.ts';
 import type { Horizons } from './horizons.ts';
 import { MERGE_RULES, type MergeRules } from './merge-sources.ts';
 import type { ReplicaOptions } from './replica-options.ts';
@@ -60,7 +59,6 @@ export class RowMerger {
   readonly unloggedChanges: Float64Array = new Float64Array(SLOT_COUNT);
   readonly #options: ReplicaOptions;
   readonly #pipeline: WritePipeline;
-  readonly #flushes: FlushMarks;
   readonly #reader: RowReader;
   readonly #horizons: Horizons;
   readonly #marks: SlotMarks;
@@ -74,7 +72,6 @@ export class RowMerger {
   ) {
     this.#options = options;
     this.#pipeline = pipeline;
-    this.#flushes = pipeline.flushes;
     this.#reader = reader;
     this.#horizons = horizons;
     this.#marks = marks;
@@ -93,7 +90,7 @@ export class RowMerger {
       waiter?.stored(pipeline.failure);
       return;
     }
-    if (this.#reader.isFlushed(rowKey, row)) {
+    if (pipeline.flushes.covers(rowKey, row)) {
       // The row predates a flush, so the flush mark supersedes it.
       const writeBatch = pipeline.flushes.pendingWriteBatch();
       if (writeBatch === undefined) waiter?.stored(undefined);
@@ -132,7 +129,7 @@ export class RowMerger {
   ): void {
     const pipeline = this.#pipeline;
     // The row may replace its base as it is, unless it has flushed siblings that a merge would remove.
-    const mayOverwrite = base !== undefined && this.#flushes.withoutFlushed(rowKey, row) === row;
+    const mayOverwrite = base !== undefined && pipeline.flushes.withoutFlushed(rowKey, row) === row;
     const known = pipeline.writeBatchOf(rowKey) === undefined ? pipeline.lookups.get(rowKey) : undefined;
     if (mayOverwrite && this.#holdsBase(rowKey, base, known)) {
       this.#stageIfAdmitted(rowKey, row, row, waiter, rules);
@@ -173,8 +170,8 @@ export class RowMerger {
   }
 
   #notifyTypeWatcher(rowKey: RowKey, current: Row | undefined, row: Row, merged: Row): void {
-    if (current !== undefined && !this.#reader.isFlushed(rowKey, current))
-      this.#options.types?.merged(rowKey, current, row, merged, this.#flushes);
+    if (current !== undefined && !this.#pipeline.flushes.covers(rowKey, current))
+      this.#options.types?.merged(rowKey, current, row, merged, this.#pipeline.flushes);
   }
 
   /** Returns the merge of the two rows: `old` itself if it subsumes `row`. */
@@ -183,8 +180,8 @@ export class RowMerger {
       return old === undefined ? row : mergeRows(rowKey, old, row);
     }
     // Flushed siblings stay dead, even inside a row that is newer than the flush.
-    const arrived = this.#flushes.withoutFlushed(rowKey, row);
-    return old === undefined || this.#reader.isFlushed(rowKey, old)
+    const arrived = this.#pipeline.flushes.withoutFlushed(rowKey, row);
+    return old === undefined || this.#pipeline.flushes.covers(rowKey, old)
       ? arrived
       : mergeRows(rowKey, old, arrived);
   }
@@ -250,7 +247,8 @@ export class RowMerger {
     const { storage, watcher } = this.#options;
     assert(storage.put !== undefined, 'only an engine that writes synchronously bypasses the write batch');
     assert(this.#pipeline.inFlight === undefined, 'no row overtakes the write batch in flight');
-    if (this.#reader.isFlushed(rowKey, row) || !this.#marks.raise(rowKeySlot(rowKey), row)) return false;
+    if (this.#pipeline.flushes.covers(rowKey, row) || !this.#marks.raise(rowKeySlot(rowKey), row))
+      return false;
     watcher?.rowWillChange?.(rowKey, row);
     this.#pipeline.size.beforeWrite(rowKey, row);
     storage.put(rowKey, row);
@@ -304,7 +302,7 @@ export class RowMerger {
     }
     if (
       row !== undefined &&
-      !this.#reader.isFlushed(rowKey, row) &&
+      !this.#pipeline.flushes.covers(rowKey, row) &&
       !this.#horizons.isPast(rowKeySlot(rowKey), row)
     ) {
       this.merge(rowKey, row, undefined, MERGE_RULES['replace-damaged'], undefined);

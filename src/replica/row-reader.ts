@@ -7,7 +7,6 @@ import { CodedError } from '../base/errors.ts';
 import type { RowKey } from '../rows/key.ts';
 import type { Row, Timestamp } from '../rows/row.ts';
 import { compareRowTimestamp, isRowIntact, ROW_HEADER_BYTES, timestampTime } from '../rows/row.ts';
-import type { FlushMarks } from './flush-marks.ts';
 import type { ReplicaOptions } from './replica-options.ts';
 import { peekHeader, peekStored } from './stored-bytes.ts';
 import type { WritePipeline } from './write-pipeline.ts';
@@ -17,12 +16,10 @@ export class RowReader {
   rowsDamaged = 0;
   readonly #options: ReplicaOptions;
   readonly #pipeline: WritePipeline;
-  readonly #flushes: FlushMarks;
 
   constructor(options: ReplicaOptions, pipeline: WritePipeline) {
     this.#options = options;
     this.#pipeline = pipeline;
-    this.#flushes = pipeline.flushes;
   }
 
   /**
@@ -67,11 +64,6 @@ export class RowReader {
     });
   }
 
-  /** Returns true if the row is at or below its database's flush mark. */
-  isFlushed(rowKey: RowKey, row: Row): boolean {
-    return this.#flushes.covers(rowKey, row);
-  }
-
   /** Returns at least the header of the local row, without verifying its checksum. */
   currentHeader(rowKey: RowKey): Row | undefined {
     const { storage } = this.#options;
@@ -93,6 +85,6 @@ export class RowReader {
       return false;
     const header = peekHeader(this.#options.storage, rowKey);
     if (header === undefined || header.length < ROW_HEADER_BYTES) return false;
-    return compareRowTimestamp(header, timestamp) === 0 && !this.isFlushed(rowKey, header);
+    return compareRowTimestamp(header, timestamp) === 0 && !this.#pipeline.flushes.covers(rowKey, header);
   }
 }

@@ -1059,12 +1059,8 @@ export class Collection {
 
   /** Sets `expiredFields`, unless the field had already gone with its key. */
   #noteRemoved({ name = '', event, value: { origin = event } }: Sibling<SiblingValue>): void {
-    if (
-      origin.time < this.#begunAt ||
-      this.#visibility.mayBeFlushed(event.time) ||
-      this.expiredFields === 'last'
-    )
-      return;
+    const isGone = origin.time < this.#begunAt || this.#visibility.mayBeFlushed(event.time);
+    if (isGone || this.expiredFields === 'last') return;
     this.expiredFields = this.#wasMissing ? 'last' : 'some';
     if (!isSeriesName(name)) this.expiredNames.push(name.slice(1));
   }

@@ -481,7 +481,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
       this.state.apply(content);
       for (const change of content.changes) {
         if (change.type === 'epoch') this.epochIndex = entry.index;
-        else if (change.type === 'flush') this.#raiseFlushMarks();
+        else if (change.type === 'flush') this.#context.replica.flushes.add(this.state.flushes.list());
         else if (change.type === 'reclaim')
           for (const loanKey of change.units) this.#loanEnds.set(loanKey, entry.index);
       }
@@ -490,11 +490,6 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     if (this.log.role !== 'leader' || !this.#context.topology.hasSites) return;
     const { sites } = this.#environment.lane('site');
     for (const { rowKey, row, isSiteRow } of content.rows) if (isSiteRow) sites?.relay(rowKey, row);
-  }
-
-  #raiseFlushMarks(): void {
-    const { flushes } = this.#context.replica;
-    flushes.add(this.state.flushes.list(flushes));
   }
 
   checkpoint(): Uint8Array {
@@ -523,7 +518,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
     this.#stateStart = position.index;
     this.#loanEnds.clear();
     this.epochIndex = position.index;
-    this.#raiseFlushMarks();
+    this.#context.replica.flushes.add(this.state.flushes.list());
   }
 
   deposed(): void {

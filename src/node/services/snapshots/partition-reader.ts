@@ -135,7 +135,7 @@ export class PartitionReader {
       const merged = isUnanimous
         ? {
             rows: page.entries.filter(
-              ({ key, value }) => inRange({ key, value }) && !this.#isFlushed(key, value),
+              ({ key, value }) => inRange({ key, value }) && !this.#snapshot.flushes.covers(key, value),
             ),
           }
         : this.#merge(ofReplicas, extra, replicas.length);
@@ -147,10 +147,6 @@ export class PartitionReader {
       this.from = isFeedRowKey(end) && end < this.#feedFrom ? this.#feedFrom : end;
       done(undefined, merged.rows);
     });
-  }
-
-  #isFlushed(rowKey: RowKey, row: Row): boolean {
-    return this.#snapshot.flushes.covers(rowKey, row);
   }
 
   /**
@@ -165,7 +161,7 @@ export class PartitionReader {
     const copies: Map<RowKey, Row[]> = new Map();
     const damaged: Map<RowKey, number> = new Map();
     const add = ({ key, value }: StorageEntry): void => {
-      if (!this.#isFlushed(key, value)) copies.set(key, [...(copies.get(key) ?? []), value]);
+      if (!this.#snapshot.flushes.covers(key, value)) copies.set(key, [...(copies.get(key) ?? []), value]);
     };
     for (const entry of ofReplicas.flat()) {
       if (isRowIntact(entry.key, entry.value)) add(entry);
