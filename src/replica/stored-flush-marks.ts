@@ -7,14 +7,20 @@ import type { RowKey } from '../rows/key.ts';
 import type { Row, Timestamp } from '../rows/row.ts';
 import { FlushMarks } from './flush-marks.ts';
 import type { StoredWaiter, WriteBatch } from './write-batch.ts';
-import type { WritePipeline } from './write-pipeline.ts';
+
+/** The part of `WritePipeline` that the marks use. */
+interface Pipeline {
+  readonly open: WriteBatch;
+  schedule(): void;
+  flushed(database: number | undefined): void;
+}
 
 export class StoredFlushMarks extends FlushMarks {
-  readonly #pipeline: WritePipeline;
+  readonly #pipeline: Pipeline;
   /** The marks are in storage, in a write batch that is open or in flight, or only in memory because their write batch failed. */
   #state: 'durable' | WriteBatch | 'unwritten' = 'durable';
 
-  constructor(pipeline: WritePipeline) {
+  constructor(pipeline: Pipeline) {
     super();
     this.#pipeline = pipeline;
   }

@@ -34,7 +34,7 @@
  */
 
 import { assert } from '../../../base/assert.ts';
-import { type ByteReader, type ByteString } from '../../../base/bytes.ts';
+import type { ByteReader, ByteString } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import { readMessage, writeMessage } from '../../../log/codec.ts';
 import { Entries } from '../../../log/entries.ts';
