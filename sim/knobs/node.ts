@@ -9,12 +9,12 @@ export const NODE_THRESHOLDS: Thresholds = {
   'node/runtime/throttle.ts': { busyRequestsMin: [1], routineRequestsMax: [1] },
 
   'node/cluster/identity/identity.ts': { reservationSize: [1024] },
-  'node/cluster/peers/links.ts': {
+  'node/cluster/peers/outgoing-frames.ts': {
     frameBytesFull: [50, 400],
     atomicFrameBytesFull: 'unit/node/cluster/links',
     lentBytesMax: [1000],
-    busyLinkMessagesMin: [1],
   },
+  'node/cluster/peers/probes.ts': { busyLinkMessagesMin: [1] },
   'node/cluster/peers/sent-frames.ts': { generationBytesMax: [200, 2000], reusedBytesMax: [0] },
   'node/cluster/state/cluster-state.ts': { recentMax: [1, 3] },
   'node/cluster/topology/epoch-tracker.ts': { sendsMax: [1] },

@@ -218,13 +218,13 @@ export class Cluster {
       get introduction() {
         return machine.node?.clusterCheck.introduction;
       },
-      admit: (peer, introduction, version) => {
+      admit: (peer, introduction) => {
         let refusal: PeerRefusal | undefined = { reason: 'the process has exited', isPending: true };
         this.#runNow(machine, machine.incarnation, () => {
           const { node } = machine;
           if (node === undefined) return;
           for (const listener of this.handshakeListeners) listener(node, introduction);
-          refusal = node.clusterCheck.admit(peer, introduction, version);
+          refusal = node.clusterCheck.admit(peer, introduction);
         });
         return refusal;
       },

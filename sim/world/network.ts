@@ -21,7 +21,6 @@ import {
   type Transport,
   type TransportHandler,
 } from '../../src/ports/transport.ts';
-import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
 import type { Micros, Schedule } from './schedule.ts';
 import { EVENT, type Trace } from './trace.ts';
 
@@ -659,8 +658,8 @@ export class SimNetwork {
     const [ofDialer, ofAcceptor] = [dialer.introduction, acceptor.introduction];
     if (ofDialer === undefined || ofAcceptor === undefined) return false;
     const refusals = [
-      acceptor.admit(this.#ids[from]!, ofDialer, PROTOCOL_VERSION),
-      dialer.admit(this.#ids[to]!, ofAcceptor, PROTOCOL_VERSION),
+      acceptor.admit(this.#ids[from]!, ofDialer),
+      dialer.admit(this.#ids[to]!, ofAcceptor),
     ];
     // A node whose introduction has changed meanwhile has closed its connections, including this one.
     const isCurrent =

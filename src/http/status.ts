@@ -19,8 +19,7 @@ export interface StatusResponse extends NodeStatus {
   readonly version: string;
   /** Why the process is not serving (starting, stopping); empty if it is. */
   readonly fault: string;
-  /** Absent in the answer of release 0.5.0. */
-  readonly authorities?: NodeAuthorities;
+  readonly authorities: NodeAuthorities;
 }
 
 export const STATUS_SCHEMA: object = objectSchema(

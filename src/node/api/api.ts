@@ -585,8 +585,6 @@ export interface NodeApi extends KeysApi {
   readonly roundTripMs: number;
   /** What `policyOf` returns for the keys whose policy nobody has chosen, if there are any. */
   readonly builtInPolicy?: Policy | undefined;
-  /** True until every member has run this release. */
-  readonly hasOlderMember?: boolean;
   /** True while `wall` disagrees with the clocks of most other nodes. */
   readonly isClockSkewed?: boolean;
   /** Set until the data of an earlier release is converted: the members that are down, or still run that release. */

@@ -546,7 +546,6 @@ export interface NodeStatus extends LogsStatus {
   readonly horizon?: HorizonView;
   readonly past?: RebuildStatus;
   readonly policies?: PoliciesStatus;
-  /** Omitted by release 0.5.0. */
   readonly clusterState?: ClusterView;
   /** Omitted in a cluster without sites. */
   readonly sites?: readonly SiteStatus[];

@@ -2,7 +2,6 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import { isSiblingsPolicy, type Policy } from '../../../policy/policy.ts';
-import type { ExecutionLane } from '../dependencies.ts';
 
 const errorSiblings = new CodedError(
   'invalid',
@@ -11,6 +10,6 @@ const errorSiblings = new CodedError(
 );
 
 /** @throws CodedError */
-export function checkMayStoreDocument(_lane: ExecutionLane, policy: Policy): void {
+export function checkMayStoreDocument(policy: Policy): void {
   if (isSiblingsPolicy(policy)) throw errorSiblings;
 }

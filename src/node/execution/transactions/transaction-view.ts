@@ -833,7 +833,7 @@ export class TransactionView implements KeysView {
     this.#checkWriteQuorums();
     for (const { key, opened } of this.touched)
       if (opened?.collection.kind === KIND_JSON && isChanged(opened))
-        checkMayStoreDocument(this.#lane, this.#policies.policyOf(key));
+        checkMayStoreDocument(this.#policies.policyOf(key));
     if (capacity.isLimited) this.#checkCapacity();
     if (this.deletedUnseen !== undefined)
       for (const state of this.deletedUnseen) state.isDeletedUnseen = true;

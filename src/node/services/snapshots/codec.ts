@@ -18,7 +18,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type FlushMark, readFlushMarks, writeFlushMarks } from '../../../replica/flush-marks.ts';
-import { type FeedPosition, POSITION_MIN } from '../../../rows/feed-position.ts';
+import type { FeedPosition } from '../../../rows/feed-position.ts';
 import { ROW_HEADER_BYTES } from '../../../rows/row.ts';
 import type { NodeFill } from '../../api/snapshot.ts';
 
@@ -153,9 +153,8 @@ export function decodeView(bytes: Uint8Array): NodeView {
   }
   const site = reader.text();
   const fill = { bytesMax: reader.u48(), usedBytes: reader.u48() };
-  // A node of 0.5.0 sends neither of these.
-  const hasLoads = reader.remaining > 0 && reader.u8() === 1;
-  const feedFloor = reader.remaining > 0 ? { time: reader.u48(), sequence: reader.f64() } : POSITION_MIN;
+  const hasLoads = reader.u8() === 1;
+  const feedFloor = { time: reader.u48(), sequence: reader.f64() };
   return { wall, epoch, site, replicas, isReady, flushes, hintTargets, fill, hasLoads, feedFloor };
 }
 
