@@ -199,7 +199,7 @@ export const WIDE_REQUEST_MUTANTS: readonly Mutant[] = [
     'fetch-ignores-flush',
     'an owner answers a fetch although it knows a flush that the borrower does not',
     ownerRows,
-    'flushesBeyond(context.replica.flushes, known).length > 0',
+    'context.replica.flushes.list(known).length > 0',
     'false',
   ),
   mutant(

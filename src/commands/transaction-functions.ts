@@ -13,7 +13,6 @@ import type { ScriptEngine } from '../ports/scripts.ts';
 import type { RespValue } from '../resp/value.ts';
 import { databasePrefix, NO_DATABASES } from '../ring/databases.ts';
 import { isSameChange } from '../rows/causal-context.ts';
-import { compareTimestamps } from '../rows/row.ts';
 import { Account, OWNER } from '../users/account.ts';
 import { Permissions } from '../users/permissions.ts';
 import { isPermittedInScript, permissionErrorInScript } from './acl/authorization.ts';
@@ -195,7 +194,7 @@ export function scriptsContext(engine: ScriptEngine<RespValue>, random: Random):
 
 function isUnchanged(view: KeysView, { key, context: seen, exists, flushMark }: WatchedKey): boolean {
   const now = view.versions(key, true);
-  if (flushMark !== undefined && compareTimestamps(view.flushMarkOf(key), flushMark) > 0) return false;
+  if (flushMark !== undefined && view.isFlushedSince(key, flushMark)) return false;
   return now.versions.length > 0 === exists && isSameChange(now.context, seen);
 }
 

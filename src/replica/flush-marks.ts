@@ -26,6 +26,7 @@ import {
 } from '../rows/row.ts';
 import { isSiblingsRow, withoutFlushed } from '../rows/siblings.ts';
 import { Visibility } from '../rows/visibility.ts';
+import { writeFlushedUpTo } from '../wire/messages.ts';
 import { readMetadata } from './stored-bytes.ts';
 
 /** Storage keys of the lowest mark, and of the per-database marks (written only if they differ). */
@@ -71,7 +72,7 @@ export class FlushMarks {
   /** The common mark: all databases are flushed up to here. */
   least: Timestamp = TIMESTAMP_NONE;
   /** The marks above `least`; usually none. */
-  above: readonly { readonly database: number; readonly timestamp: Timestamp }[] = [];
+  #above: readonly { readonly database: number; readonly timestamp: Timestamp }[] = [];
   /** The number of times a mark was raised; 0 if nothing was ever flushed. */
   changes = 0;
   /** The rows of the change feed outlive flushes, and have this mark instead. It comes from the cluster state. */
@@ -107,16 +108,14 @@ export class FlushMarks {
 
   /** Returns the mark that applies to a row. It is never the feed's floor: a peer that reads the row adopts it for the whole database. */
   of(rowKey: RowKey): Timestamp {
-    return isFeedRowKey(rowKey) ? TIMESTAMP_NONE : this.ofDatabase(databaseOf(rowKey, 2));
-  }
-
-  ofDatabase(database: number): Timestamp {
-    return this.#timestamps[database]!;
+    return isFeedRowKey(rowKey) ? TIMESTAMP_NONE : this.#timestamps[databaseOf(rowKey, 2)]!;
   }
 
   /** Returns true if the mark of the database, or of any database if none is given, is below the timestamp. */
   isBelow(timestamp: Timestamp, database?: number): boolean {
-    return compareTimestamps(database === undefined ? this.least : this.ofDatabase(database), timestamp) < 0;
+    return (
+      compareTimestamps(database === undefined ? this.least : this.#timestamps[database]!, timestamp) < 0
+    );
   }
 
   /** Returns true if the row's database was flushed after the timestamp. */
@@ -128,22 +127,22 @@ export class FlushMarks {
   watch(databases?: readonly number[]): () => boolean {
     const { changes } = this;
     if (databases === undefined) return () => this.changes !== changes;
-    const marks = databases.map((database) => this.ofDatabase(database));
-    return () => databases.some((database, at) => this.ofDatabase(database) !== marks[at]);
+    const marks = databases.map((database) => this.#timestamps[database]!);
+    return () => databases.some((database, at) => this.#timestamps[database]! !== marks[at]);
   }
 
   // Passing marks to another set.
 
   /** Returns the marks that `known` lacks, or all, in as few items as possible. */
   list(known: FlushMarks = none): FlushMark[] {
-    return [{ database: undefined, timestamp: this.least }, ...this.above]
+    return [{ database: undefined, timestamp: this.least }, ...this.#above]
       .filter(({ timestamp, database }) => known.isBelow(timestamp, database))
       .map(({ timestamp, database }) => flushMark(timestamp, database));
   }
 
   /** Returns one item for each database, also if it was never flushed. */
   listByDatabase(): FlushMark[] {
-    return ALL_DATABASES.map((database) => flushMark(this.ofDatabase(database), database));
+    return ALL_DATABASES.map((database) => flushMark(this.#timestamps[database]!, database));
   }
 
   lacks({ mark, database }: FlushMark): boolean {
@@ -177,7 +176,7 @@ export class FlushMarks {
     this.least = this.#timestamps.reduce((least, other) =>
       compareTimestamps(other, least) < 0 ? other : least,
     );
-    this.above = this.#timestamps.flatMap((other, i) =>
+    this.#above = this.#timestamps.flatMap((other, i) =>
       compareTimestamps(other, this.least) > 0 ? [{ database: i, timestamp: other }] : [],
     );
     this.changes++;
@@ -185,10 +184,15 @@ export class FlushMarks {
 
   // Encodings.
 
+  /** Writes a message for each mark above `least`. The caller sends that one in a heartbeat or a similar message. */
+  writeLaterMarks(writer: ByteWriter): void {
+    for (const { database, timestamp } of this.#above) writeFlushedUpTo(writer, 0, timestamp, database);
+  }
+
   /** Writes the common mark, and then the later ones as `writeFlushMarks` does. */
   write(writer: ByteWriter): void {
     writer.raw(this.least);
-    const later = this.above.map(({ timestamp, database }) => flushMark(timestamp, database));
+    const later = this.#above.map(({ timestamp, database }) => flushMark(timestamp, database));
     writeFlushMarks(writer, later);
   }
 
@@ -210,7 +214,7 @@ export class FlushMarks {
   /** Returns the writes that persist the marks. */
   toWrites(): readonly StorageWrite[] {
     const writes: StorageWrite[] = [{ key: leastKey, value: withChecksum(this.least) }];
-    if (this.above.length === 0) return writes;
+    if (this.#above.length === 0) return writes;
     const all = new Uint8Array(DATABASE_COUNT * TIMESTAMP_BYTES);
     for (const [i, timestamp] of this.#timestamps.entries()) all.set(timestamp, i * TIMESTAMP_BYTES);
     return [...writes, { key: allKey, value: withChecksum(all) }];

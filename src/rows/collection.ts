@@ -80,7 +80,7 @@ import { readSpans, readValues } from './read-values.ts';
 import { KIND_STRING, type Row, type Timestamp } from './row.ts';
 import { LazyVersions, liveSet, type RowVersions, rowOfVersions, type SiblingValue } from './siblings.ts';
 import { type Prune, splicedRow, type ValueChange } from './splice.ts';
-import { ALL_VISIBLE, Visibility } from './visibility.ts';
+import { ALL_VISIBLE, type Visibility } from './visibility.ts';
 
 export type { NamedValue } from './part.ts';
 export type { Prune } from './splice.ts';
@@ -240,14 +240,7 @@ export class Collection {
   readonly #partLimits: PartLimits;
 
   /** @param source the versions of the head row, or its values if all are visible. Parts are loaded later (`loadPart`) */
-  constructor(
-    source: RowVersions | EncodedValues,
-    at: Visibility | number,
-    limitsOrMark: PartLimits | Timestamp = PART_LIMITS,
-  ) {
-    const isMark = limitsOrMark instanceof Uint8Array;
-    const visibility = Visibility.from(at, isMark ? limitsOrMark : undefined);
-    const limits = isMark ? PART_LIMITS : limitsOrMark;
+  constructor(source: RowVersions | EncodedValues, visibility: Visibility, limits: PartLimits = PART_LIMITS) {
     this.#partLimits = limits;
     this.#wall = visibility.wall;
     this.#visibility = visibility;

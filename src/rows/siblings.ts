@@ -75,7 +75,7 @@ import {
   rowTime,
   rowValue,
 } from './row.ts';
-import { ALL_VISIBLE, Visibility } from './visibility.ts';
+import { ALL_VISIBLE, type Visibility } from './visibility.ts';
 
 /** A sibling's value, with the fields of a `RowBody`. */
 export interface SiblingValue {
@@ -765,12 +765,8 @@ export function liveSet(set: RowVersions, visibility: Visibility): LiveSet {
 }
 
 /** Returns a row's visible plain values, newest first. A collection appears as one empty value. */
-export function liveVersions(
-  row: Row | undefined,
-  at: Visibility | number,
-  flushedUpTo?: Timestamp,
-): Sibling<SiblingValue>[] {
-  const { kind, expireAt, newest, siblings } = liveSet(versionsOfRow(row), Visibility.from(at, flushedUpTo));
+export function liveVersions(row: Row | undefined, visibility: Visibility): Sibling<SiblingValue>[] {
+  const { kind, expireAt, newest, siblings } = liveSet(versionsOfRow(row), visibility);
   if (newest !== undefined && kind !== KIND_STRING)
     return [{ event: newest, value: { kind, value: bodyNone, expireAt } }];
   return siblings.toSorted((a, b) => compareEvents(b.event, a.event));

@@ -2,15 +2,14 @@
 
 import { Collection } from './collection.ts';
 import { EncodedValues } from './encoded-values.ts';
-import type { Row, Timestamp } from './row.ts';
+import type { Row } from './row.ts';
 import { versionsOfRow } from './siblings.ts';
-import { ALL_VISIBLE, Visibility } from './visibility.ts';
+import { ALL_VISIBLE, type Visibility } from './visibility.ts';
 
 export type Values = Collection | EncodedValues;
 
 /** Reads the values in place if possible. @throws CodedError if the row is malformed */
-export function valuesOfRow(row: Row | undefined, at: Visibility | number, flushedUpTo?: Timestamp): Values {
-  const visibility = Visibility.from(at, flushedUpTo);
+export function valuesOfRow(row: Row | undefined, visibility: Visibility): Values {
   const encoded = row && EncodedValues.of(row, visibility);
   return encoded ?? new Collection(versionsOfRow(row), visibility);
 }

@@ -18,11 +18,6 @@ export class Visibility {
     this.#markTime = timestampTime(flushedUpTo);
   }
 
-  /** Accepts a visibility, or its two parts. */
-  static from(at: Visibility | number, flushedUpTo?: Timestamp): Visibility {
-    return typeof at === 'number' ? new Visibility(at, flushedUpTo) : at;
-  }
-
   isFlushed(event: WriteEvent): boolean {
     return event.time <= this.#markTime && compareTimestamps(encodeTimestamp(event), this.#mark) <= 0;
   }

@@ -63,6 +63,7 @@ import {
   PolicyTable,
   readsThroughLog,
 } from '../../src/policy/policy.ts';
+import { FlushMarks } from '../../src/replica/flush-marks.ts';
 import { databaseOf } from '../../src/ring/databases.ts';
 import { place } from '../../src/ring/placement.ts';
 import { slotOf } from '../../src/ring/slots.ts';
@@ -81,6 +82,7 @@ import {
   type TimestampParts,
 } from '../../src/rows/row.ts';
 import { isSiblingsRow, liveVersions, versionsOfRow, visibleKind } from '../../src/rows/siblings.ts';
+import { Visibility } from '../../src/rows/visibility.ts';
 import { Topology } from '../../src/topology/topology.ts';
 import { PROTOCOL_VERSION } from '../../src/wire/frame.ts';
 import { openFrom } from './parts.ts';
@@ -335,7 +337,7 @@ export class FakeNode implements NodeApi {
     const row = this.rows.get(key);
     if (!isRowLive(row, this.now)) return undefined;
     if (!isSiblingsRow(row)) return row;
-    const [newest] = liveVersions(row, this.now, TIMESTAMP_NONE);
+    const [newest] = liveVersions(row, new Visibility(this.now));
     return newest === undefined ? undefined : encodeRow(rowKeyOf(key), newest.value, newest.event);
   }
 
@@ -344,7 +346,7 @@ export class FakeNode implements NodeApi {
       if (error !== undefined) done(error, undefined);
       else {
         const versions = versionsOfRow(this.rows.get(key));
-        const collection = new Collection(versions, this.now, TIMESTAMP_NONE);
+        const collection = new Collection(versions, new Visibility(this.now));
         done(undefined, openFrom(collection, versions, rowKeyOf(key), this.parts, this.now));
       }
     });
@@ -363,7 +365,7 @@ export class FakeNode implements NodeApi {
 
   #versions(key: ByteString): Versions {
     const row = this.rows.get(key);
-    const shown = liveVersions(row, this.now, TIMESTAMP_NONE);
+    const shown = liveVersions(row, new Visibility(this.now));
     return {
       versions: shown.map(({ event, value }) => ({ ...value, time: event.time })),
       context: encodeContext(rowKeyOf(key), versionsOfRow(row)),
@@ -457,7 +459,12 @@ export class FakeNode implements NodeApi {
     const context = {
       node: {
         limits: { ...NODE_LIMITS_DEFAULT, pairBytesMax: this.pairBytesMax },
-        replica: { flushes: { of: () => TIMESTAMP_NONE }, current: () => undefined, isFlushed: () => false },
+        replica: {
+          flushes: new FlushMarks(),
+          visibilityOf: (_: string, wall: number) => new Visibility(wall),
+          current: () => undefined,
+          isFlushed: () => false,
+        },
         siblings: { monitor: { read: () => {} } },
         identity: { hlc: this.#hlc, actor: this.actor, offset: new TimestampOffset() },
         links: { all: () => [].values(), isClockSkewed: () => false },
@@ -475,7 +482,7 @@ export class FakeNode implements NodeApi {
       collections: {
         maySplit: () => true,
         getIfLoaded: ({ rowKey, versions }: KeyState) => {
-          const collection = new Collection(versions, this.now, TIMESTAMP_NONE);
+          const collection = new Collection(versions, new Visibility(this.now));
           return openFrom(collection, versions, rowKey, this.parts, this.now);
         },
       },
@@ -597,6 +604,10 @@ export class FakeNode implements NodeApi {
     this.#answer(`count ${database}`, (error) => {
       done(error, this.#positions().filter(({ key }) => databaseOf(key) === database).length);
     });
+  }
+
+  isFlushed(): boolean {
+    return false;
   }
 
   flushMarkOf(): Uint8Array {

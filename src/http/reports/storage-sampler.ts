@@ -10,12 +10,11 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import type { Storage, StorageEntry } from '../../ports/storage.ts';
 import { peekStored } from '../../replica/stored-bytes.ts';
-import { databaseOf, databasePrefix } from '../../ring/databases.ts';
 import { isInternalKey } from '../../ring/internal-keys.ts';
 import { keyScanFrom } from '../../rows/feed-rows.ts';
 import { type RowKey, rowKeyElement, rowKeyUserKey } from '../../rows/key.ts';
 import { seriesOf } from '../../rows/part.ts';
-import { compareRowTimestamp, isRowIntact, isRowLive, ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
+import { isRowIntact, isRowLive, ROW_HEADER_BYTES, type Row } from '../../rows/row.ts';
 import { seriesNamedBy } from '../../rows/row-summary.ts';
 import { Problem } from '../api/problem.ts';
 import { promised } from '../promised.ts';
@@ -52,7 +51,7 @@ export interface Sampling {
   readonly signal: AbortSignal;
 }
 
-type SampledNode = Pick<NodeApi, 'id' | 'wall' | 'flushMarkOf'>;
+type SampledNode = Pick<NodeApi, 'id' | 'wall' | 'isFlushed'>;
 
 export class StorageSampler {
   readonly #node: SampledNode;
@@ -126,8 +125,9 @@ export class StorageSampler {
   }
 
   #isLive(rowKey: RowKey, header: Row, wall: number): boolean {
-    if (header.length < ROW_HEADER_BYTES || !isRowLive(header, wall)) return false;
-    return compareRowTimestamp(header, this.#node.flushMarkOf(databasePrefix(databaseOf(rowKey, 2)))) > 0;
+    return (
+      header.length >= ROW_HEADER_BYTES && isRowLive(header, wall) && !this.#node.isFlushed(rowKey, header)
+    );
   }
 
   #liveSeriesOf(headKey: RowKey, wall: number): readonly ByteString[] {

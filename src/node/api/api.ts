@@ -204,8 +204,8 @@ export interface KeysView {
    * @param isValueUnused see `RequestOptions`
    */
   versions(key: ByteString, isValueUnused?: boolean): Versions;
-  /** Returns the flush mark of the key's database, without the flushes of this transaction. */
-  flushMarkOf(key: ByteString): Timestamp;
+  /** Returns true if another transaction has flushed the key's database since `NodeApi.flushMarkOf` returned the mark. */
+  isFlushedSince(key: ByteString, mark: Timestamp): boolean;
   /**
    * Writes or deletes a key.
    * @param isNew the body replaces the old value: if it has no expiry, it gets the policy's
@@ -706,6 +706,8 @@ export interface NodeApi extends KeysApi {
   flush(options: RequestOptions, done: FlushDone, database?: number): void;
   /** Returns the latest flush mark that this node knows for the key's database. */
   flushMarkOf(key: ByteString): Timestamp;
+  /** Returns true if a stored row is flushed. @param row at least its header */
+  isFlushed(rowKey: ByteString, row: Row): boolean;
   /**
    * Changes the members or their weights. Completes when the first epoch of the change is chosen and
    * installed on this node. The change then proceeds by itself and survives crashes; `topology` and `rebalanceStats`

@@ -32,7 +32,7 @@ import {
 } from '../execution/transactions/fetch-collection.ts';
 import { FETCH_STRING_NAME } from '../execution/transactions/fetch-string.ts';
 import { Transaction } from '../execution/transactions/transaction.ts';
-import { visibleFlushMark, visibleVersions } from '../execution/transactions/visible-value.ts';
+import { readVisibility, visibleVersions } from '../execution/transactions/visible-value.ts';
 import type { ForwardedOptions } from '../leaderless/forwarding/forwarded-options.ts';
 import type { LeaderlessReads } from '../leaderless/reads.ts';
 import { mayReadCommittedRow } from '../logged/committed-rows.ts';
@@ -260,8 +260,8 @@ export class Reads {
       if (error !== undefined) onCollection(error, undefined);
       else if (copy !== undefined) decode(copy);
       else {
-        const flushedUpTo = visibleFlushMark(lane, rowKey, row, policy);
-        answerWith(onCollection, () => new Collection(lazyVersionsOfRow(row), lane.node.wall(), flushedUpTo));
+        const visibility = readVisibility(lane, rowKey, row, policy);
+        answerWith(onCollection, () => new Collection(lazyVersionsOfRow(row), visibility));
       }
     };
     this.read(key, options, false, onRow, true);
@@ -295,8 +295,7 @@ export class Reads {
         answerWith(
           done,
           () =>
-            this.#view(rowKey, row, policy) ??
-            valuesOfRow(row, lane.node.wall(), visibleFlushMark(lane, rowKey, row, policy)),
+            this.#view(rowKey, row, policy) ?? valuesOfRow(row, readVisibility(lane, rowKey, row, policy)),
         );
     };
     const copy = this.#leaderless.copyOf(key, rowKey, policy);

@@ -17,13 +17,7 @@ import { databaseOf, databasePrefix } from '../../../src/ring/databases.ts';
 import { idempotencyRecordKeyOf } from '../../../src/ring/internal-keys.ts';
 import { SLOT_COUNT } from '../../../src/ring/slots.ts';
 import { rowKeyOf, slotStart } from '../../../src/rows/key.ts';
-import {
-  encodeRow,
-  encodeTimestamp,
-  KIND_STRING,
-  KIND_TOMBSTONE,
-  TIMESTAMP_NONE,
-} from '../../../src/rows/row.ts';
+import { encodeRow, KIND_STRING, KIND_TOMBSTONE, rowTime } from '../../../src/rows/row.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { withHttpApi } from '../../support/http-api.ts';
 import { virtualEnvironment } from '../../support/report-environment.ts';
@@ -36,7 +30,7 @@ const stampAt = (time: number) => ({ time, logical: 0, actor: 1, counter: 1 });
 const sampledNode = {
   id: 'n1',
   wall: () => wall,
-  flushMarkOf: (key: string) => (databaseOf(key) === 5 ? encodeTimestamp(stampAt(wall)) : TIMESTAMP_NONE),
+  isFlushed: (rowKey: string, row: Uint8Array) => databaseOf(rowKey, 2) === 5 && rowTime(row) <= wall,
 };
 
 class Rows extends MemoryStorage {

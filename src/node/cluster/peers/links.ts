@@ -430,11 +430,6 @@ export class Links implements Liveness {
     for (const link of this.#links.values()) this.#probes.sendOffset(link);
   }
 
-  /** See `Probes.writeFlushes`. */
-  writeFlushes(writer: ByteWriter): void {
-    this.#probes.writeFlushes(writer);
-  }
-
   /** `target` is undefined for an unknown member or this node. */
   probeRequested(link: Link, target: Link | undefined, now: number): void {
     this.#now = now;

@@ -3,13 +3,12 @@
  * (`src/membership`) chooses the peers of a gossip round, and supplies the gossip. A busy or doubtful link gets further pings.
  */
 
-import type { ByteWriter } from '../../../base/bytes.ts';
 import type { TimestampOffset } from '../../../causality/timestamp-offset.ts';
 import type { Membership } from '../../../membership/membership.ts';
 import { FlushMarks } from '../../../replica/flush-marks.ts';
 import { writeTimestampOffset } from '../../../wire/clock-messages.ts';
 import { writeDelays, writeGossipHeard, writeGossipProbe } from '../../../wire/gossip-messages.ts';
-import { writeFlushedUpTo, writePingHeader, writePongHeader } from '../../../wire/messages.ts';
+import { writePingHeader, writePongHeader } from '../../../wire/messages.ts';
 import type { NodeLimits } from '../../api/options.ts';
 import type { Detours } from './detours.ts';
 import type { Link } from './link.ts';
@@ -54,7 +53,7 @@ export class Probes {
     const at = writePingHeader(writer, this.#sequence, this.wall, this.flushes.least);
     membership.writeGossip(writer, link.number);
     writer.blobEnd(at);
-    this.writeFlushes(writer);
+    this.flushes.writeLaterMarks(writer);
   }
 
   /** Sends the timestamp offset, if it is nonzero. */
@@ -62,12 +61,6 @@ export class Probes {
     const { frames, offset } = this.#deps;
     const writer = offset.ms === 0 ? undefined : frames.writer(link);
     if (writer !== undefined) writeTimestampOffset(writer, offset);
-  }
-
-  /** Writes the per-database flush marks that are later than the mark for all databases. */
-  writeFlushes(writer: ByteWriter): void {
-    for (const { database, timestamp } of this.flushes.above)
-      writeFlushedUpTo(writer, 0, timestamp, database);
   }
 
   /** Asks `via` to ping `target`, and to report a reply. */

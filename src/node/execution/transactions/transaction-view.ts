@@ -49,7 +49,7 @@ import {
 } from '../../../rows/row.ts';
 import { seriesNamedBy } from '../../../rows/row-summary.ts';
 import { lazyVersionsOfRow, type RowVersions, versionsOfBody } from '../../../rows/siblings.ts';
-import { Visibility } from '../../../rows/visibility.ts';
+import type { Visibility } from '../../../rows/visibility.ts';
 import type { Flush, ListingRequests } from '../../api/api.ts';
 import {
   KeyNotLoaded,
@@ -193,11 +193,7 @@ export class KeyState {
     const indexed = this.#indexed(lane, needsValues);
     if (indexed !== undefined && indexed.kind !== 0) this.#collection = indexed;
     else {
-      const head = new Collection(
-        this.versions,
-        new Visibility(wall, replica.flushes.of(this.rowKey)),
-        limits.parts,
-      );
+      const head = new Collection(this.versions, replica.visibilityOf(this.rowKey, wall), limits.parts);
       // The index of a hash outlives its last field. A write to that index would make the dead parts those of the next collection.
       this.#collection = head.isClosed ? (indexed ?? head) : head;
     }
@@ -603,11 +599,11 @@ export class TransactionView implements KeysView {
   }
 
   #visibilityOf({ rowKey }: KeyState): Visibility {
-    return new Visibility(this.wall, this.#lane.node.replica.flushes.of(rowKey));
+    return this.#lane.node.replica.visibilityOf(rowKey, this.wall);
   }
 
-  flushMarkOf(key: ByteString): Timestamp {
-    return this.#lane.node.replica.flushes.of(this.#knownState(key).rowKey);
+  isFlushedSince(key: ByteString, mark: Timestamp): boolean {
+    return this.#lane.node.replica.flushes.isAbove(this.#knownState(key).rowKey, mark);
   }
 
   #storedVersions(key: ByteString): Versions {

@@ -1,45 +1,36 @@
 /**
- * Derives what a client sees from a stored row: which sibling single-value commands return, and which flush
- * mark applies. Also applies a policy's default TTL to writes.
+ * Derives what a client sees from a stored row: which sibling single-value commands return, and whether a
+ * flush applies. Also applies a policy's default TTL to writes.
  */
 
 import { CodedError } from '../../../base/errors.ts';
 import { isLinearizablePolicy, type Policy } from '../../../policy/policy.ts';
 import { encodeContext } from '../../../rows/causal-context.ts';
 import type { RowKey } from '../../../rows/key.ts';
-import type { Row, RowBody, Timestamp } from '../../../rows/row.ts';
-import { encodeRow, isRowLive, KIND_TOMBSTONE, TIMESTAMP_NONE } from '../../../rows/row.ts';
+import type { Row, RowBody } from '../../../rows/row.ts';
+import { encodeRow, isRowLive, KIND_TOMBSTONE } from '../../../rows/row.ts';
 import { isSiblingsRow, lazyVersionsOfRow, liveVersions } from '../../../rows/siblings.ts';
 import { Visibility } from '../../../rows/visibility.ts';
 import type { Versions } from '../../api/api.ts';
 import type { ExecutionLane } from '../dependencies.ts';
 
 /**
- * Returns the flush mark to apply to a row that was read.
+ * Returns the visibility of the values in a row that was read.
  *
- * A linearizable read ignores the mark if its quorum returned a row that the mark deletes. This node may be the only one that
+ * A linearizable read ignores a flush if its quorum returned a row that the flush deletes. This node may be the only one that
  * knows of the flush yet. If it reported the key as absent, a later read at another node could still return the value. The
  * read is therefore ordered before the flush.
  */
-export function visibleFlushMark(
-  { n, node: { replica } }: ExecutionLane,
-  rowKey: RowKey,
-  row: Row | undefined,
-  policy: Policy,
-): Timestamp {
-  const isBefore = row !== undefined && replica.isFlushed(rowKey, row) && isLinearizablePolicy(policy, n);
-  return isBefore ? TIMESTAMP_NONE : replica.flushes.of(rowKey);
-}
-
-/** Returns the visibility of the values in a row that was read. */
 export function readVisibility(
-  lane: ExecutionLane,
+  { n, node }: ExecutionLane,
   rowKey: RowKey,
   row: Row | undefined,
   policy: Policy,
-  wall: number = lane.node.wall(),
+  wall: number = node.wall(),
 ): Visibility {
-  return new Visibility(wall, visibleFlushMark(lane, rowKey, row, policy));
+  const isBefore =
+    row !== undefined && node.replica.isFlushed(rowKey, row) && isLinearizablePolicy(policy, n);
+  return isBefore ? new Visibility(wall) : node.replica.visibilityOf(rowKey, wall);
 }
 
 /**

@@ -187,8 +187,3 @@ export class GroupState {
 function isNeeded({ lowest, highest }: Receipts, { floor, open }: Answered): boolean {
   return highest >= floor || open.some((number) => lowest <= number && number <= highest);
 }
-
-/** Returns the changes that would raise the marks `known` to `marks`. */
-export function flushesBeyond(marks: FlushMarks, known: FlushMarks): ChangeOf<'flush'>[] {
-  return marks.list(known);
-}

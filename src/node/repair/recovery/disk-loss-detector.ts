@@ -225,7 +225,7 @@ export class DiskLossDetector implements FamilyHandler {
     if (type === DISK_RECORD_REQUEST) {
       const writer = links.writer(link);
       if (writer === undefined) return;
-      links.writeFlushes(writer);
+      replica.flushes.writeLaterMarks(writer);
       writeDiskRecordReply(writer, id, replica.flushes.least, peerRecords.snapshotOf(peer));
     } else if (type === DISK_RECORD_REPLY) {
       const { flushedUpTo, record } = readDiskRecordReply(reader);

@@ -352,7 +352,7 @@ export class RunScan extends InFlightRequest {
    */
   #isFlushed({ key, timestamp }: ScanRow): boolean {
     if (this.#scope.lockedAt === undefined) return false;
-    return compareTimestamps(timestamp, this.#lane.node.replica.flushes.ofDatabase(databaseOf(key))) <= 0;
+    return !this.#lane.node.replica.flushes.isBelow(timestamp, databaseOf(key));
   }
 
   override refusedBy(peer: NodeId, code: ErrorCode): void {

@@ -17,7 +17,9 @@ import {
   setEntries,
 } from '../../../support/cluster-state.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
+import { PumpedClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
+import { OPERATIONS } from '../../../support/scripts.ts';
 
 const started = ['n1', 'n2'];
 const fast = POLICY_PRESETS['PA/EL'];
@@ -51,7 +53,7 @@ function userRule(
 
 /** n3 has not been started since the upgrade. */
 function unnamedCluster(rules: Record<string, readonly FormerRule[]> = {}): PumpedCluster {
-  const cluster = new PumpedCluster({ awaitedMembers: ['n3'] });
+  const cluster = new PumpedCluster({ awaitedMembers: ['n3'], updates: OPERATIONS });
   for (const id of started) cluster.kill(id);
   for (const id of cluster.ids)
     cluster.machine(id).storage.entries.set(formerRulesKey, formerRulesRecord(rules[id] ?? []));
@@ -82,6 +84,22 @@ describe('an upgraded cluster', () => {
     startLast(cluster);
     assert.notEqual(cluster.node('n1').cluster.id, undefined);
     assert.equal(setEntries(cluster, 'n1', { a: '1' }).error, undefined);
+  });
+
+  test('flushes in a transaction before it has an id, also the keys of the member that is down', (t) => {
+    const cluster = unnamedCluster();
+    const founding = t.mock.getter(Founding.prototype, 'isPossible', () => false);
+    startLast(cluster);
+    const client = new PumpedClient(cluster, 'n1');
+    client.askAndWait('MSET a 1 b 2');
+    cluster.kill('n3');
+    founding.mock.restore();
+    cluster.advance(6000, 50);
+    assert.equal(client.askAndWait('MULTI', 'FLUSHDB', 'SET c 3', 'DBSIZE', 'EXEC'), '*3|+OK|+OK|:1|');
+    assert.equal(client.askAndWait('FLUSHALL', 'SET d 4', 'DBSIZE'), ':1|');
+    assert.equal(cluster.node('n1').cluster.id, undefined);
+    startLast(cluster);
+    assert.equal(new PumpedClient(cluster, 'n3').askAndWait('KEYS *'), '*1|$1|d|');
   });
 
   test('is founded with the rules of all members, and loses no revocation', () => {

@@ -13,7 +13,7 @@ import type { Policy } from '../../../../src/policy/policy.ts';
 import { Collection } from '../../../../src/rows/collection.ts';
 import { isHeadKey, rowKeyOf } from '../../../../src/rows/key.ts';
 import { KIND_HASH, KIND_LIST } from '../../../../src/rows/names.ts';
-import { isTombstone, type Row, TIMESTAMP_NONE } from '../../../../src/rows/row.ts';
+import { isTombstone, type Row } from '../../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../../src/rows/siblings.ts';
 import { Visibility } from '../../../../src/rows/visibility.ts';
 import { updatesWithEdit as updates } from '../../../support/edit-hash.ts';
@@ -327,7 +327,7 @@ it('a transaction that loads a collection sees its latest head, so that a delete
   const state = new KeyState('key', rowKey, policies.available!);
   state.batch = {};
   state.row = write(1, names(20));
-  const replica = { current: () => head, flushes: { of: () => TIMESTAMP_NONE } };
+  const replica = { current: () => head, visibilityOf: () => new Visibility(1000) };
   const context = { node: { replica, limits }, collections: { getIfLoaded: () => undefined } };
   write(2, ['another']);
   state.collection(context as unknown as ExecutionLane, 1000, true);

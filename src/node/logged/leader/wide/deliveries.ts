@@ -5,11 +5,9 @@
 
 import { assert } from '../../../../base/assert.ts';
 import { ByteWriter } from '../../../../base/bytes.ts';
-import { FlushMarks } from '../../../../replica/flush-marks.ts';
 import type { UpdateReply } from '../../../api/api.ts';
 import type { ReturnedLoan } from '../../environment.ts';
 import { type Delivery, writeRows } from '../../replica/entry.ts';
-import { flushesBeyond } from '../../replica/group-state.ts';
 import type { Draft } from '../draft.ts';
 import type { Executor } from '../executor.ts';
 import type { LogSync } from '../log-sync.ts';
@@ -69,7 +67,7 @@ export class Deliveries {
     // A delivery without rows stands for a flush (`Draft.sendFlushes`). It carries the node's marks, which are committed, and
     // not those of the draft's state, which may not be. The recipient could not undo a flush that never commits here.
     const flushes = sent.some(({ rows }) => rows.length === 0)
-      ? flushesBeyond(draft.environment.context.replica.flushes, new FlushMarks())
+      ? draft.environment.context.replica.flushes.list()
       : undefined;
     const time = returned && draft.environment.context.policies.feed.isOn ? draft.state.time : undefined;
     this.#requests.ask(to, { type: 'deliver', isCopy, returned, flushes, time }, delivered, writer.view());

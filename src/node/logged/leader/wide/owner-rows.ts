@@ -17,7 +17,6 @@ import type { GroupsContext } from '../../context.ts';
 import { type Control, type ReplicaProgress, roundTripMsOf } from '../../environment.ts';
 import { intactRowOf } from '../../intact-rows.ts';
 import type { Group } from '../../layout.ts';
-import { flushesBeyond } from '../../replica/group-state.ts';
 import type { Draft } from '../draft.ts';
 
 /** After a failed `fetch`, the keys of that owner are read from a majority for this many milliseconds. */
@@ -131,7 +130,7 @@ export function answerFetch(
   const known = FlushMarks.from(flushes);
   // This node knows of a flush that the borrower does not. The borrower's transaction would see that flush in these keys, but
   // not in its other keys. The empty reply makes the borrower read a majority, which tells it of the flush.
-  if (flushesBeyond(context.replica.flushes, known).length > 0) return [];
+  if (context.replica.flushes.list(known).length > 0) return [];
   if (replica.state.epoch !== epoch || !hasRowsUpTo(context, replica, index)) return [];
   const rows: (Row | null | typeof unread)[] = [];
   let bytes = 0;
