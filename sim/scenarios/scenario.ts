@@ -39,7 +39,7 @@
  * copy c                          # snapshots the disk of c; restore c restores it
  * rot c k 77                      # flips bit 77 of the row of k; rot d k 77 for c: of d's hint for c
  * busy c 5ms                      # CPU time per input; busy c 0ms ends it
- * disk c full                     # full, ok, slow 50, error
+ * disk c full                     # full, ok, slow 50, error, hung
  * comparisons off                 # an incomplete replica fetches no rows, until comparisons on
  * advance 2s                      # advances virtual time: ms or s
  * expect c holds k v1             # on disk: a value, v1+v2, nothing, tombstone, damaged
@@ -558,12 +558,14 @@ class Scenario {
   #disk({ disk }: Machine, state: string | undefined, factor: string | undefined): void {
     if (state === 'full') disk.full = true;
     else if (state === 'error') disk.volume.syncsFail = 1;
+    else if (state === 'hung') disk.volume.hung = 'all';
     else if (state === 'slow') disk.volume.slowFactor = Number(factor);
     else if (state === 'ok') {
       disk.full = false;
       disk.volume.syncsFail = 0;
       disk.volume.slowFactor = 1;
-    } else throw new ScenarioError(`a disk is full, ok, slow or error, not ${state}`);
+      disk.volume.recover();
+    } else throw new ScenarioError(`a disk is full, ok, slow, error or hung, not ${state}`);
   }
 
   #rot({ id, disk }: Machine, [, , key, bit, , target]: readonly string[]): void {
