@@ -214,23 +214,19 @@ export class LeaderSearch {
   }
 
   /**
-   * Handles the answer of an elector that does not lead. If it names no newer leader, and the origin finds that one silent, down or
-   * slow, the next FIND_LEADER reports its ballot as suspected. The elector would otherwise name it again, and start no pre-vote.
+   * Handles the answer of an elector that does not lead. If it names no newer ballot, the next FIND_LEADER reports that ballot as
+   * suspected. The elector would otherwise name it again, and start no pre-vote.
+   *
+   * That also applies to a ballot whose owner is healthy. The owner may have given up its candidacy for a higher ballot that the elector
+   * has never seen, because that candidate's disk hangs before it can ask for votes. If the owner does lead, the pre-vote keeps it.
    * @param ballot the ballot of the member that the elector takes for the leader, or 0 if it can neither name nor elect one
    */
   #onElector(inquiry: Inquiry, elector: NodeId, ballot: Ballot): void {
-    const { links } = this.#environment.context;
-    const named = this.group.members[ownerOf(ballot)]!;
     if (ballot === 0) this.#passOver(inquiry, elector);
     else if (ballot > this.ballot) {
       if (this.#state === 'replacing') this.#enter('idle', undefined);
       this.ballot = ballot;
-      this.#passedOver.delete(named);
-    } else if (
-      this.#passedOver.has(named) ||
-      !links.isLive(named) ||
-      isSlowIn(this.#environment.context, this.group, named)
-    )
-      this.#suspected = Math.max(ballot, this.#suspected);
+      this.#passedOver.delete(this.group.members[ownerOf(ballot)]!);
+    } else this.#suspected = Math.max(ballot, this.#suspected);
   }
 }
