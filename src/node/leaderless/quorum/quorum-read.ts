@@ -13,7 +13,8 @@
  * both. If a new epoch changes the replica sets, the read restarts with its remaining time.
  *
  * No read waits for one slow replica, which may be the local one. A late reply is hedged within a budget, and
- * an overdue one in any case (`#awaitReplies`).
+ * an overdue one in any case (`#awaitReplies`). If no replica is left to ask, the read turns to those that have
+ * returned since it began (`#askAbsentReplicas`).
  *
  * In a sloppy quorum, fallback nodes answer for missing replicas from their hints. The coordinator may be one
  * of them.
@@ -406,14 +407,32 @@ export class QuorumRead extends InFlightRequest {
   }
 
   override tick(now: number): void {
-    if (now < this.#hedgeAt || this.#writingBack) return;
-    if (this.#core.hasQuorum) {
+    if (now < this.#hedgeAt) return;
+    const hasSpare = this.#nextRemote < this.#plan.remotesLive.length;
+    if (this.#writingBack || !(hasSpare || this.#core.hasQuorum)) {
+      if (now >= this.#overdueAt) this.#askAbsentReplicas(now);
+    } else if (this.#core.hasQuorum) {
       // The read has its quorum, and was waiting only for a reply that could make the write-back unnecessary. That reply is
       // late, so the read goes on with the write-back.
       this.#conclude();
-    } else if (this.#nextRemote < this.#plan.remotesLive.length) {
-      if (now >= this.#overdueAt || this.#lane.node.hedgeBudget.spend()) this.#hedge();
-      else this.#hedgeAt = this.#overdueAt;
+    } else if (now >= this.#overdueAt || this.#lane.node.hedgeBudget.spend()) this.#hedge();
+    else this.#hedgeAt = this.#overdueAt;
+  }
+
+  /**
+   * Asks the live replicas that were down or have refused, or sends them the write-back. A replica restarts within moments. If another
+   * one's disk hangs, the read would otherwise wait for that until its deadline, although a quorum is available again.
+   */
+  #askAbsentReplicas(now: number): void {
+    // A replica that has reported a corrupt row would reduce the quorum a second time.
+    if (this.#corruptToleratedMax > 0) return;
+    this.#awaitReplies(now, Number.POSITIVE_INFINITY);
+    for (const peer of this.#plan.replicas) {
+      const link = this.#lane.node.links.get(peer);
+      if (link?.live !== true || this.#waiting.includes(peer)) continue;
+      if (!this.#writingBack) {
+        if (!this.#core.hasAnswered(peer)) this.#ask(link);
+      } else if (this.#core.holders([peer]) === 0 && this.#repair(peer, this.id)) this.#waiting.push(peer);
     }
   }
 
