@@ -54,6 +54,7 @@ export const NODE_THRESHOLDS: Thresholds = {
   'node/logged/leader/leader-source.ts': { unpausedRowBytesMax: [0] },
   'node/logged/leader/receipt-budget.ts': { countedBytesMin: [1], groupBytesMaxDefault: [100, 2000] },
   'node/logged/leader/reply-budget.ts': { heldBytesMaxDefault: [1, 1000], pausedBatchesMax: [1] },
+  'node/logged/leader/moving-waits.ts': { LISTED_BYTES_MAX: [0, 40] },
   'node/logged/leader/staged-parts.ts': { windowRows: [1, 3], windowBytes: [1, 500] },
   'node/logged/leader/wide/backlog.ts': { backlogBytesMax: [10_000] },
   'node/logged/leader/wide/borrow-ahead.ts': { LOANS_AHEAD_MAX: [2, 8], roundsMin: [1, 2] },
