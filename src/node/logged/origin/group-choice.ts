@@ -92,6 +92,18 @@ export class GroupChoice {
     return options.spansSlots === true && !operation.isReadOnly && this.#borrowed.has(loanKeyOf(lane, slot));
   }
 
+  /** Returns true if a request is with the wide group only because its partition was lent some time ago. */
+  reliesOnOldLoan(request: KeyedRequest): boolean {
+    if (request.mayBorrow || request.isLoanConfirmed) return false;
+    const firstOwner = this.firstOwnerOf(request);
+    return firstOwner !== undefined && firstOwner.id !== request.group?.id;
+  }
+
+  /** Makes the requests for a request's partition go to its owner, until that reports a loan again. */
+  forgetLoan(request: KeyedRequest): void {
+    this.learn(request, this.firstOwnerOf(request), 'moved');
+  }
+
   /** Records what a returned request shows about the loan of its first key, so that later requests go to the right group. */
   learn({ lane, slot }: LogRequest, firstOwner: Group | undefined, reason: ReturnReason | undefined): void {
     const lent = firstOwner && this.#table.streamOf(firstOwner).lent;

@@ -35,6 +35,8 @@ export abstract class KeyedRequest extends LogRequest {
   siteChanges = 0;
   /** True if the request goes to the wide leader, and allows it to borrow the partitions of the keys. */
   mayBorrow = false;
+  /** True from the owner's report that the partition is lent until the request waits for the wide group, or is sent there. */
+  isLoanConfirmed = false;
   /** False if only a leader can execute this read, for example because the origin has already tried it. */
   mayReadLocally = true;
   /** `Replica.unloggedCount` when the request entered its stream; see `mayBeAheadOfLog`. */
@@ -70,6 +72,7 @@ export abstract class KeyedRequest extends LogRequest {
   override attempt(now: number): AttemptDraft {
     const attempt = super.attempt(now);
     attempt.mayBorrow = this.mayBorrow;
+    this.isLoanConfirmed = false;
     return attempt;
   }
 
@@ -84,6 +87,7 @@ export abstract class KeyedRequest extends LogRequest {
    */
   protected override countReturn(reason: ReturnReason | undefined): boolean {
     const isRepeated = super.countReturn(reason);
+    this.isLoanConfirmed = reason === 'lent';
     if (reason === 'wide') this.mayBorrow = true;
     else if (reason === 'lent' && isRepeated)
       this.mayBorrow ||=

@@ -18,6 +18,7 @@ import { type Environment, liveCountOf } from '../environment.ts';
 import type { Decision, RequestClass } from '../fallback.ts';
 import { type Group, slotsOfDatabases } from '../layout.ts';
 import { classOf, evidenceOf, type GroupEvidence, isStorageFull } from './evidence.ts';
+import type { GroupChoice } from './group-choice.ts';
 import type { KeyedRequest } from './keyed-request.ts';
 import type { LogRequest, Requests } from './request.ts';
 
@@ -35,12 +36,14 @@ export class Outages {
   readonly #environment: Environment;
   readonly #context: GroupsContext;
   readonly #table: Requests;
+  readonly #choice: GroupChoice;
   /** When the liveness of a member or the topology last changed. All times are monotonic milliseconds. */
   #changedAt: number;
   #resumedAt = 0;
   #tickedAt = Number.POSITIVE_INFINITY;
 
-  constructor(table: Requests) {
+  constructor(table: Requests, choice: GroupChoice) {
+    this.#choice = choice;
     this.#environment = table.environment;
     this.#context = table.environment.context;
     this.#table = table;
@@ -74,9 +77,24 @@ export class Outages {
     const decision = this.decide(request, requestClass, outage, now);
     if (outage !== undefined && requestClass === 'dependent' && !this.#isCutOff(request))
       this.#awaitVerdict(request, now);
-    if (decision === 'leave') this.#leave(request, otherSite, outage?.group);
-    else if (decision === 'fail') request.finish(noMajorityError(request, outage?.group));
-    else this.wait(request, now);
+    if (decision === 'wait') {
+      request.isLoanConfirmed = false;
+      this.wait(request, now);
+    } else if (outage?.group.id === request.group?.id && this.#choice.reliesOnOldLoan(request))
+      this.#askOwner(request);
+    else if (decision === 'leave') this.#leave(request, otherSite, outage?.group);
+    else request.finish(noMajorityError(request, outage?.group));
+  }
+
+  /**
+   * No origin is told that a loan has ended. So before a request gives up because of the wide group, it goes to the owner once
+   * more, which either runs it or confirms the loan.
+   */
+  #askOwner(request: KeyedRequest): void {
+    this.#choice.forgetLoan(request);
+    request.recall('waiting');
+    this.#table.watch(request);
+    this.#table.retry(request);
   }
 
   /** Returns a group in which this node reaches too few members for the request, preferably one where too many are down. */

@@ -52,7 +52,8 @@ export class Router {
 
   constructor(environment: Environment, replicaOf: (group: Group) => GroupReplica | undefined) {
     const table: Requests = new RequestTable(environment, replicaOf);
-    const origin = { table, choice: new GroupChoice(table), outages: new Outages(table) };
+    const choice = new GroupChoice(table);
+    const origin = { table, choice, outages: new Outages(table, choice) };
     this.#environment = environment;
     this.#table = table;
     this.#readSender = new SharedReadSender(origin);
