@@ -15,6 +15,7 @@ import { LOG_TIME } from '../monitors/reruns.ts';
 import { isLinearizablePlan, type Plan } from '../plans/plan.ts';
 import { finalTimeoutMsOf } from '../plans/plan-types.ts';
 import type { Cluster, Machine } from '../world/cluster.ts';
+import { groupsOf } from '../world/leaders.ts';
 import { type CommandLine, type Reply, sendPipeline } from '../world/resp.ts';
 import type { Micros, Schedule } from '../world/schedule.ts';
 import type { Trace } from '../world/trace.ts';
@@ -271,7 +272,23 @@ export class Transfers {
     for (const machine of this.#cluster.present) {
       this.#transfer(machine, machine.index % length, (machine.index + 1) % length, undefined);
       this.settle();
+      this.#awaitDeliveries();
     }
+  }
+
+  /** With a small limit of the backlog, a leader rightly refuses a write while a few earlier ones are undelivered. */
+  #awaitDeliveries(): void {
+    const schedule = this.#schedule;
+    const isDelivering = ({ node }: Machine): boolean =>
+      node !== undefined &&
+      [...groupsOf(node).members.replicas].some(({ state }) =>
+        state.deliveries.values().some(({ length }) => length > 0),
+      );
+    const deadline = schedule.now + 1000 * finalTimeoutMsOf(this.#plan);
+    while (this.#cluster.present.some(isDelivering) && schedule.now < deadline)
+      schedule.runUntil(schedule.now + 2000);
+    // A leader measures its backlog on its ticks.
+    schedule.runUntil(schedule.now + 1000 * this.#plan.tickMs);
   }
 
   /** Reads all accounts in one transaction, as the last request of the history. */
