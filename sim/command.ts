@@ -133,6 +133,7 @@ function runSingle(plan: Plan, how: string): number {
   }
   const result = run(plan, flags.trace ? { sink: print } : {});
   print(describe(result));
+  for (const text of result.inconclusive) print(`INCONCLUSIVE ${text}`);
   if (flags['check-determinism'] && flags.seed !== undefined) {
     const again = hashesOfChild(Number(flags.seed), 1)[0];
     print(again === result.hash ? 'a second process gave the same hash' : `a second process gave ${again}`);
@@ -206,8 +207,8 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
 }
 
 function outcomeOf(seed: number): SeedOutcome {
-  const { hash, events, findings, coverage, tallies } = run(planOf(seed));
-  return { seed, hash, events, findings, coverage, tallies };
+  const { hash, events, findings, inconclusive, coverage, tallies } = run(planOf(seed));
+  return { seed, hash, events, findings, inconclusive, coverage, tallies };
 }
 
 /**

@@ -57,13 +57,14 @@ import { Coverage, type KeyCounts, type Tallies } from './monitors/coverage.ts';
 import { FallbackMonitor } from './monitors/fallbacks.ts';
 import { DiskMonitor, type Phase } from './monitors/history.ts';
 import { withIndexCheck } from './monitors/kept-indexes.ts';
+import { watchLongWork } from './monitors/long-work.ts';
 import { overLimits } from './monitors/resource-limits.ts';
 import { EDITED_PREFIX, StateMonitor } from './monitors/state-monitor.ts';
 import { WriteCost } from './monitors/write-cost.ts';
 import { ORACLES } from './oracles/all.ts';
 import { checkFallbacks } from './oracles/fallbacks.ts';
 import { isFaultFree } from './oracles/fault-free.ts';
-import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord } from './oracles/oracle.ts';
+import { CLOCK_UNCERTAINTY_MS, type Finding, INCONCLUSIVE, type RunRecord } from './oracles/oracle.ts';
 import { FEED_PREFIX } from './plans/changes-plan.ts';
 import { collectionKey, collectionRead } from './plans/collection-plan.ts';
 import { PAUSE_MS_MAX } from './plans/liveness-plan.ts';
@@ -136,6 +137,8 @@ export interface RunOptions {
 export interface RunResult {
   readonly plan: Plan;
   readonly findings: readonly Finding[];
+  /** A message for each search that reached its limit. */
+  readonly inconclusive: readonly string[];
   /** The keys that each oracle checked and skipped. */
   readonly coverage: KeyCounts;
   readonly tallies: Tallies;
@@ -279,6 +282,7 @@ class Run {
   readonly #schedule = new Schedule();
   readonly #trace: Trace;
   readonly #cluster: Cluster;
+  readonly #reachability: Reachability;
   readonly #diskMonitor = new DiskMonitor();
   readonly #workload: Workload;
   readonly #nemesis: Nemesis;
@@ -337,6 +341,7 @@ class Run {
     };
     const nodes = withIndexCheck(options.nodes ?? NODE_FACTORY, this.#indexFindings);
     this.#cluster = new Cluster(this.#schedule, this.#trace, config, nodes);
+    this.#reachability = new Reachability(this.#schedule, this.#cluster);
     for (const machine of this.#cluster.machines) {
       machine.disk.onEntry = (key, value) => {
         this.#diskMonitor.entry(this.#schedule.now, key, value);
@@ -383,7 +388,7 @@ class Run {
     this.#longCommands = plan.longCommands && new LongCommands(this.#client, plan);
     this.#pendingEntries = plan.pendingEntries && new PendingEntries(this.#client, plan);
     this.#largeStrings = plan.largeStrings && new LargeStrings(this.#client, plan);
-    this.#largeValues = plan.largeValues && new LargeValues(this.#client, plan);
+    this.#largeValues = plan.largeValues && new LargeValues(this.#client, plan, this.#reachability.health);
     this.#policyChanges = plan.policyChanges ? new PolicyChanges(this.#client, plan) : undefined;
     this.#workers = plan.hasBlockedClients && new BlockedWorkers(this.#client, plan);
     this.#feed =
@@ -400,13 +405,18 @@ class Run {
 
   execute(): RunResult {
     const plan = this.#plan;
-    const reachability = new Reachability(this.#schedule, this.#cluster);
+    const reachability = this.#reachability;
+    const { health } = reachability;
     reachability.watch();
+    const longWork = watchLongWork(this.#schedule, this.#cluster);
     const { fallbacks } = new FallbackMonitor(this.#schedule, this.#trace, this.#cluster, plan, reachability);
     const cost = new WriteCost(this.#schedule, this.#cluster, plan.sites?.roundTripMs);
     if (isFaultFree(plan)) cost.calmSince = 0;
     for (const machine of this.#cluster.present) this.#cluster.start(machine.index);
     const startMs = startMsOf(plan);
+    for (const { kind, node, atMs } of plan.churn?.changes ?? [])
+      if (kind === 'join' || kind === 'leave')
+        health.add(node, kind === 'join' ? 'joining' : 'leaving', (startMs + atMs) * 1000);
     this.#nemesis.begin(startMs);
     this.#grayNemesis?.begin(startMs);
     this.#churn.begin(startMs);
@@ -453,6 +463,8 @@ class Run {
     const chaosEndedAt = this.#schedule.now;
     const chaosEnded = this.#states();
     const liveness = this.#grayNemesis?.heal();
+    for (const { unhealthy, at, until } of liveness?.onsets ?? [])
+      for (const node of unhealthy) health.add(node, 'degraded', at, until);
     this.#nemesis.healAll();
     cost.calmSince = Math.min(cost.calmSince, chaosEndedAt + SETTLING_US);
     this.#churn.healed();
@@ -544,6 +556,8 @@ class Run {
       diskMonitor: this.#diskMonitor,
       expiryEvents,
       fallbacks: [...fallbacks],
+      health,
+      longWork,
       wasCutOff: (node, member, since, until) =>
         reachability.wasCutOff(
           node,
@@ -568,7 +582,6 @@ class Run {
       faults: this.#cluster.faults,
       topologies: inspectTopologies(this.#cluster),
       orphans: inspectOrphans(this.#cluster),
-      extensions: this.#cluster.extensions,
       epochConflicts: this.#cluster.wasForced ? [] : [...this.#cluster.epochConflicts],
       leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
     };
@@ -577,9 +590,13 @@ class Run {
     findings.push(...stressFindings, ...this.#indexFindings, ...this.#lastPhase(), ...this.#operator.check());
     findings.push(...stateFindings, ...this.#stateMonitor.check(), ...(this.#foreignDisks?.check() ?? []));
     findings.push(...checkFallbacks({ fallbacks: fallbacks.slice(record.fallbacks.length) }));
+    if (plan.changes !== undefined) this.#coverage.tally('seeds with the change feed');
     return {
       plan,
-      findings,
+      findings: findings.filter(({ oracle }) => oracle !== INCONCLUSIVE),
+      inconclusive: findings
+        .filter(({ oracle }) => oracle === INCONCLUSIVE)
+        .map(({ text }) => text.split('\n')[0]!),
       coverage: record.coverage.counts,
       tallies: record.coverage.tallies,
       hash: this.#trace.hash,

@@ -3,7 +3,7 @@
  * (`sim/world/reachability.ts`) whether it had to. No reply reveals a fallback, so the nodes report them through two hooks.
  *
  * A request needs a majority of the replicas of each key, or its R or W if that is more. A request across slots, or for a
- * partition that was lent until shortly before, also needs the wide group. Shortly before the fallback, too many of them must have been:
+ * partition that is lent, also needs the wide group. Shortly before the fallback, too many of them must have been:
  *
  * - for a read or blind write of one key, without a prompt path from its node, directly or through one other;
  * - for any other request, down: shut down, or without any path for a sustained time. While one replica is down, another that has
@@ -20,7 +20,6 @@ import type { Lane } from '../../src/node/cluster/sites/lane.ts';
 import { scopeOf } from '../../src/node/cluster/sites/lane.ts';
 import type { Operation } from '../../src/node/execution/operation.ts';
 import type { LoggedLane } from '../../src/node/logged/dependencies.ts';
-import { type LoanKey, loanKeyOf } from '../../src/node/logged/loan-key.ts';
 import { isLoggedPolicy, type Policy } from '../../src/policy/policy.ts';
 import { slotOf, WIDE_SLOT } from '../../src/ring/slots.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
@@ -73,8 +72,6 @@ export class FallbackMonitor {
   /** The number of fallbacks that each process has reported, without splits. */
   readonly #reported: Map<SimulatedNode, number> = new Map();
   readonly #unsettled: Set<Unsettled> = new Set();
-  /** When a poll last found each loan. */
-  readonly #lentAt: Map<LoanKey, Micros> = new Map();
 
   /** Create it before any node starts. */
   constructor(schedule: Schedule, trace: Trace, cluster: Cluster, plan: Plan, reachability: Reachability) {
@@ -129,7 +126,7 @@ export class FallbackMonitor {
     this.#reachability.sample();
     const plansOf = (key: string) => context.sites?.preferred(key, policy) ?? context.plans;
     const replicaSets = keys.map((key) => plansOf(key).of(slotOf(key)).replicas);
-    if ((isSplit && spansSlots(keys)) || this.#isLent(context, keys) || this.#wasLent(context, keys))
+    if ((isSplit && spansSlots(keys)) || this.#isLent(context, keys))
       replicaSets.push(plansOf(keys[0] ?? '').of(WIDE_SLOT).replicas);
     const missing = replicaSets.map((replicas) => this.#missingOf(origin, replicas, kind));
     const isJustified =
@@ -157,15 +154,10 @@ export class FallbackMonitor {
     );
   }
 
-  /** No origin is told that a loan has ended, so a request that the owner has returned may still wait for the wide group. */
-  #wasLent(lane: Lane, keys: readonly string[]): boolean {
-    const since = this.#schedule.now - this.#lagUs - noticeUs.plain;
-    return keys.some((key) => (this.#lentAt.get(loanKeyOf(lane, slotOf(key))) ?? -Infinity) >= since);
-  }
-
   /** Returns the replicas that a request of this kind could not use. */
   #missingOf(origin: Machine, replicas: readonly string[], kind: Fallback['kind']): string[] {
     const reachability = this.#reachability;
+    const { health } = reachability;
     const isPlain = kind === 'get' || kind === 'set';
     const since = this.#schedule.now - this.#lagUs - (isPlain ? noticeUs.plain : noticeUs.gossip);
     const machines = this.#cluster.machines.filter(({ id }) => replicas.includes(id));
@@ -179,17 +171,14 @@ export class FallbackMonitor {
       .filter(
         (machine) =>
           lost.includes(machine) ||
-          ((kind === 'get' || kind === 'snapshot') && reachability.wasUnwritable(machine.index, since)) ||
-          (isOneDown && reachability.wasRecovering(machine.index, since)),
+          ((kind === 'get' || kind === 'snapshot') && health.had(machine.index, ['unwritable'], since)) ||
+          (isOneDown && health.had(machine.index, ['recovering'], since)),
       )
       .map(({ id }) => id);
   }
 
   #poll(): void {
     for (const write of this.#unsettled) this.#follow(write);
-    for (const { node } of this.#cluster.machines)
-      for (const { state } of node === undefined ? [] : groupsOf(node).members.replicas)
-        for (const loanKey of state.loans.keys()) this.#lentAt.set(loanKey, this.#schedule.now);
     this.#schedule.after(pollIntervalUs, () => this.#poll());
   }
 

@@ -127,8 +127,6 @@ export interface OpRecord {
   reply: number;
   /** Number of times `done` was called. */
   answers: number;
-  /** True if the node froze or exited while the request was in flight, so its deadline does not apply. */
-  disturbed: boolean;
   /** True for a flush that `sim/workloads/pipelines.ts` sent. Its oracle decides whether it had to succeed. */
   isForeign?: boolean;
   /** True if the client retries it at other nodes, with a request id. No deadline applies then. */

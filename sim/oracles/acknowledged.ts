@@ -18,15 +18,17 @@ import {
   type Timestamp,
   timestampTime,
 } from '../../src/rows/row.ts';
-import { hasLargeClockJumps, mustConverge } from '../faults/faults.ts';
+import { mustConverge } from '../faults/faults.ts';
 import { formatTimestamp, type OpRecord } from '../monitors/history.ts';
 import { keyOf } from '../plans/keys.ts';
-import { EPOCH_MS } from '../world/clock.ts';
-import { describeOp, type Finding, type KeyState, type RunRecord } from './oracle.ts';
+import { hasDefaultSettings } from '../plans/plan.ts';
+import { startMsOf } from '../plans/plan-types.ts';
+import { describeOp, type Finding, type KeyState, type RunRecord, wallOf } from './oracle.ts';
 import { mayBeAbandonedAttempt, timestampsFollowTime } from './order.ts';
 
-/** Maximum error of a simulated clock: 200 ms of skew, plus drift. */
-const CLOCK_OFFSET_MAX_MS = 250;
+/** The error of a simulated clock that has not jumped far, in milliseconds. */
+const skewMaxMs = 200;
+const driftMaxMs = 50;
 
 export function checkAcknowledged(run: RunRecord): Finding[] {
   // Timestamps do not order writes under policy `siblings`; see `siblings.ts`.
@@ -81,16 +83,31 @@ function isCollected(run: RunRecord, state: KeyState, timestamp: Timestamp): boo
   );
 }
 
+/** Returns the most that any clock has been behind and ahead until a request was answered, in milliseconds. */
+function clockErrorsOf({ plan }: RunRecord, { returnedAt }: OpRecord): { behindMs: number; aheadMs: number } {
+  const skews = plan.faults
+    .filter(({ kind, atMs }) => kind === 'clock-jump' && startMsOf(plan) + atMs <= returnedAt / 1000)
+    .map(({ amount }) => amount);
+  return {
+    behindMs: Math.max(skewMaxMs, ...skews.map((skewMs) => -skewMs)) + driftMaxMs,
+    aheadMs: Math.max(skewMaxMs, ...skews) + driftMaxMs,
+  };
+}
+
 /**
  * Returns true if a row with an equal or greater timestamp may have existed or arrived at the same time, so
  * that this write was never stored. Its timestamp is then unknown, but is at least its coordinator's clock.
  */
 function mayBeOverwrittenUnseen(run: RunRecord, op: OpRecord): boolean {
-  if (hasLargeClockJumps(run.plan)) return true;
-  const earliestTime = EPOCH_MS + op.invokedAt / 1000 - CLOCK_OFFSET_MAX_MS;
+  const { behindMs, aheadMs } = clockErrorsOf(run, op);
+  const earliestTime = wallOf(op.invokedAt) - behindMs;
   const ordered = timestampsFollowTime(run.plan);
+  // Only under default settings does a write follow an earlier flush whatever the clocks say (`flush.ts`).
+  const followsFlushes =
+    hasDefaultSettings(run.plan) || Math.max(behindMs, aheadMs) <= skewMaxMs + driftMaxMs;
   return run.history.some((other) => {
-    if (ordered && other.outcome === 'ok' && other.returnOrder < op.invokeOrder) return false;
+    const isOrdered = ordered && (other.kind !== 'flush' || followsFlushes);
+    if (isOrdered && other.outcome === 'ok' && other.returnOrder < op.invokeOrder) return false;
     if (other.id === op.id || other.kind === 'read' || other.invokeOrder > op.returnOrder) return false;
     if (other.kind === 'flush' || (other.kind === 'del' && other.key === op.key)) return true;
     if (other.key !== op.key) return false;
@@ -106,10 +123,13 @@ function mayBeOverwrittenUnseen(run: RunRecord, op: OpRecord): boolean {
  * that time or later was stored. SET with an expiry in the past deletes the key, as in Redis.
  */
 function mayBeStoredAsDelete(run: RunRecord, op: OpRecord): boolean {
-  const latestTime = EPOCH_MS + op.returnedAt / 1000 + CLOCK_OFFSET_MAX_MS;
-  if (op.kind !== 'expire' || op.expireAt > latestTime) return false;
+  const { behindMs, aheadMs } = clockErrorsOf(run, op);
+  // `expireAt` is by the origin's clock. A leader whose clock has jumped back may have resolved the TTL to an earlier time.
+  const hasJumped = Math.max(behindMs, aheadMs) > skewMaxMs + driftMaxMs;
+  const expireAt = op.expireAt - (hasJumped ? behindMs + aheadMs : 0);
+  if (op.kind !== 'expire' || expireAt > wallOf(op.returnedAt) + aheadMs) return false;
   const dead = run.diskMonitor.deadMax.get(rowKeyOf(keyOf(op.kind, op.key)));
-  return dead !== undefined && timestampTime(dead) >= EPOCH_MS + op.invokedAt / 1000 - CLOCK_OFFSET_MAX_MS;
+  return dead !== undefined && timestampTime(dead) >= wallOf(op.invokedAt) - behindMs;
 }
 
 function checkDisks(run: RunRecord, states: readonly KeyState[], newest: Newest, where: string): Finding[] {

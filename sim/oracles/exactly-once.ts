@@ -24,7 +24,7 @@ import {
 import { isReadOnly } from '../workloads/workload.ts';
 import { opsWithin, withoutStaleReads } from './fallbacks.ts';
 import { isFaultFree } from './fault-free.ts';
-import { checkKey } from './linearizability/checker.ts';
+import { checkKey, UNDECIDED } from './linearizability/checker.ts';
 import { COLLECTION } from './linearizability/collections.ts';
 import { type KeyValue, type Model, UPDATES, type UpdateAction } from './linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from './linearizability/search.ts';
@@ -35,7 +35,7 @@ import {
   orderedPeriods,
   timed,
 } from './linearizable.ts';
-import { describeOp, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
+import { describeOp, type Finding, findingOfSearch, mayHaveApplied, type RunRecord } from './oracle.ts';
 
 /** The violations of a key; undefined if it was skipped. */
 type Verdict = string[] | undefined;
@@ -58,11 +58,13 @@ export function checkExactlyOnce(run: RunRecord): Finding[] {
       if (period.from === 0) {
         coverage.count(
           'exactly-once',
-          verdict !== undefined && flush === undefined && period.until === Infinity,
+          verdict?.every((text) => !text.includes(UNDECIDED)) === true &&
+            flush === undefined &&
+            period.until === Infinity,
         );
         for (const op of ops) if (op.isTorn) texts.push(`${describeOp(op)} found half of a transaction`);
       }
-      for (const text of texts) findings.push({ oracle: 'exactly-once', text: `${name}: ${text}` });
+      for (const text of texts) findings.push(findingOfSearch('exactly-once', `${name}: ${text}`));
     }
   }
   return findings;
@@ -143,6 +145,5 @@ const searchLimits = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 20_000 };
 
 function search<A>(name: string, model: Model<KeyValue, A>, operations: Operation<A>[]): Verdict {
   const { verdict, text } = checkKey(name, model, operations, searchLimits, (at) => `position ${at}`);
-  if (verdict === 'unknown') return undefined;
-  return verdict === 'violated' ? [`no order of the updates explains their replies: ${text}`] : [];
+  return verdict === 'linearizable' ? [] : [`no order of the updates explains their replies: ${text}`];
 }

@@ -48,11 +48,14 @@ import {
   UPDATES,
   type UpdateAction,
 } from './linearizability/model.ts';
+import type { SearchLimits } from './linearizability/search.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from './linearizability/search.ts';
 import {
   CLOCK_UNCERTAINTY_MS,
   describeOp,
   type Finding,
+  findingOfSearch,
+  INCONCLUSIVE,
   mayHaveApplied,
   type RunRecord,
   wallOf,
@@ -203,7 +206,12 @@ export function checkLinearizable(run: RunRecord): Finding[] {
       return checkKeyOfRun(run, name, within, opsBefore(flushes, period.until));
     });
     findings.push(...verdicts.flatMap((verdict) => verdict ?? []));
-    if (verdicts[0] !== undefined && isWhole && periods[0]!.until === Infinity) checked++;
+    if (
+      verdicts[0]?.every(({ oracle }) => oracle !== INCONCLUSIVE) &&
+      isWhole &&
+      periods[0]!.until === Infinity
+    )
+      checked++;
   }
   const keys = new Set(run.history.filter(isCheckedHere).map(({ kind, key }) => keyOf(kind, key))).size;
   const oracle = isLinearizablePlan(plan) ? 'linearizable' : 'sloppy-log';
@@ -271,8 +279,6 @@ function checkUpdates(
   ops: readonly OpRecord[],
   flushes: readonly OpRecord[],
 ): Verdict {
-  if (ops.filter(({ kind, outcome }) => kind !== 'read' && isUnknown(outcome)).length > unknownMax)
-    return undefined;
   // Values that were never read are interchangeable, so the search need not try their orders.
   const read = new Set(ops.filter(({ kind }) => kind === 'read').map(({ seen }) => seen));
   const actions = [...ops, ...flushes].flatMap((op): Operation<UpdateAction>[] => {
@@ -286,24 +292,25 @@ function checkUpdates(
     if (kind !== 'setnx') return [asOperation(op) ?? []].flat();
     return [timed(op, { kind: 'set-if-missing', value, result: isKnown ? reply === 1 : undefined })];
   });
-  const mayGiveUp = ops.some(
+  const hasBursts = ops.some(
     (op) => isDelete(op) || (op.kind === 'setnx' && op.key < (run.plan.twinned ?? 0)),
   );
   const model = ops.some(({ kind }) => kind === 'write' || kind === 'setnx') ? UPDATES : COUNTER;
-  if (!mayGiveUp) return findingsOf(name, checkKey(name, model, actions, undefined, formatPosition));
-  const verdict = checkKey(name, model, actions, limitsOfBursts, formatPosition);
-  return verdict.verdict === 'unknown' ? undefined : findingsOf(name, verdict);
+  return findingsOf(name, checkKey(name, model, actions, limitsOf(ops, hasBursts), formatPosition));
 }
 
 /**
- * Conditional writes among deletes, or in a burst on twins, can have too many orders. The search then stops
- * early and skips the key.
+ * Conditional writes among deletes or in a burst on twins, and many unknown outcomes, can have too many orders. A long search
+ * rarely decides such a history, so it stops early.
  */
-const limitsOfBursts = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 50_000 };
+function limitsOf(ops: readonly OpRecord[], hasBursts: boolean): SearchLimits {
+  const isHard = hasBursts || ops.filter(({ outcome }) => isUnknown(outcome)).length > unknownMax;
+  return isHard ? { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 50_000 } : SEARCH_LIMITS_DEFAULT;
+}
 
 function findingsOf(name: string, { verdict, text }: KeyVerdict<string>): Finding[] {
   if (verdict === 'violated') return [{ oracle: 'P6', text: `the ${name} is not linearizable: ${text}` }];
-  return verdict === 'unknown' ? [{ oracle: 'P6', text: `the ${name} is ${text}` }] : [];
+  return verdict === 'unknown' ? [findingOfSearch('P6', `the ${name} is ${text}`)] : [];
 }
 
 /**
@@ -402,14 +409,12 @@ function checkSetnx(name: string, ops: readonly OpRecord[]): Finding[] {
   return violation === undefined ? [] : [{ oracle: 'P6', text: `${name} is not linearizable: ${violation}` }];
 }
 
-/**
- * With more unknown outcomes than this, searching a history with read-modify-write operations takes too long.
- */
+/** With more unknown outcomes than this, a complete search of a history with read-modify-write operations may take too long. */
 const unknownMax = 8;
 
 /**
- * Converts the requests on a collection for the search. Returns undefined if the collection expires, has many unknown
- * outcomes, or is a set with a pop of unknown outcome.
+ * Converts the requests on a collection for the search. Returns undefined if the collection expires, or is
+ * a set with a pop of unknown outcome.
  */
 export function collectionOperations(ops: readonly OpRecord[]): Operation<CollectionAction>[] | undefined {
   const open = ops.filter(({ outcome }) => outcome === 'unknown');
@@ -418,7 +423,7 @@ export function collectionOperations(ops: readonly OpRecord[]): Operation<Collec
   const isExpiring = ops.some(
     ({ collection, outcome }) => collection!.operation === 'expire' && outcome !== 'fail',
   );
-  if (open.length > unknownMax || hasUnknownPop || isExpiring) return undefined;
+  if (hasUnknownPop || isExpiring) return undefined;
   return ops.filter(mayHaveApplied).map((op) => {
     const { id, target, result } = op;
     const { operation, name } = op.collection!;
@@ -432,7 +437,7 @@ function checkCollection(name: string, ops: readonly OpRecord[], flushes: readon
   const family = familyOf(ops[0]!.key);
   const clear = { family, operation: 'clear', name: '', target: 0, result: undefined } as const;
   for (const flush of flushes) actions.push(timed(flush, { ...clear, id: flush.id }));
-  return findingsOf(name, checkKey(name, COLLECTION, actions, undefined, formatPosition));
+  return findingsOf(name, checkKey(name, COLLECTION, actions, limitsOf(ops, false), formatPosition));
 }
 
 function checkKeyOfRun(
@@ -518,7 +523,7 @@ function checkRegister(run: RunRecord, ops: readonly OpRecord[], flushes: readon
   const actions = [...ops, ...flushes].flatMap((op) => asOperation(op) ?? []);
   const { verdict, text } = checkKey(key, REGISTER, actions, undefined, formatPosition);
   const finding = (message: string): Finding => ({ oracle: 'P6', text: message });
-  if (verdict === 'unknown') return [finding(`key${key} is ${text}`)];
+  if (verdict === 'unknown') return [findingOfSearch('P6', `key${key} is ${text}`)];
   // All deletes write the same value, so the zone checker does not apply.
   if (flushes.length > 0 || ops.some(isDelete)) {
     return verdict === 'violated' ? [finding(`key${key} is not linearizable: ${text}`)] : [];

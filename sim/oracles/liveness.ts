@@ -1,5 +1,5 @@
 /**
- * P15, in a liveness plan (`sim/plans/liveness-plan.ts`). While the faults of single members last, at every healthy node:
+ * P15, in a liveness plan (`sim/plans/liveness-plan.ts`). While the faults of single members last, at every node that can work:
  *
  * - no request fails, takes more than two seconds, falls back or is split;
  * - from two seconds after a fault began, nine of ten requests are about as fast as they were before it. A member that adds
@@ -13,9 +13,10 @@
 import type { LivenessRecord, Onset } from '../faults/gray-nemesis.ts';
 import { addedMsOf, PAUSE_MS_MAX } from '../plans/liveness-plan.ts';
 import { raceWindowMsOf } from '../plans/plan-types.ts';
-import type { Micros } from '../world/schedule.ts';
+import { FAULTS } from '../world/health.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 import { describeTransfer } from './serializable.ts';
+import { couldWork, isFailureExcused, type Request, timeLimitMs } from './service.ts';
 
 /** A member that adds up to so many milliseconds to a round trip need not be avoided. */
 const toleratedMs = 100;
@@ -24,9 +25,7 @@ const roundTripsMax = 10;
 const leaderChangesMax = 1;
 
 /** A request of any workload, as its client saw it. */
-interface Served {
-  readonly node: number;
-  readonly sentAt: Micros;
+interface Served extends Request {
   readonly tookMs: number;
   readonly error: string | undefined;
   readonly name: string;
@@ -51,14 +50,18 @@ function lostLeaders({ onsets, leaderChanges }: LivenessRecord): string[] {
 }
 
 function lostService(run: RunRecord, { onsets, isRestarting }: LivenessRecord): string[] {
-  const isHealthy = (node: number, from: Micros, to: Micros): boolean =>
-    !onsets.some(({ at, until, unhealthy }) => at <= to && from <= until && unhealthy.includes(node));
-  const served = requestsOf(run).filter(({ node, sentAt, tookMs }) =>
-    isHealthy(node, sentAt, sentAt + 1000 * tookMs),
+  const served = requestsOf(run).filter((request) =>
+    request.error === undefined
+      ? !run.health.had(request.node, FAULTS, request.invokedAt, request.returnedAt)
+      : !isFailureExcused(run, request),
   );
   const failed = served.filter(({ error }) => error !== undefined);
-  const late = served.filter(({ error, tookMs }) => error === undefined && tookMs > PAUSE_MS_MAX);
-  const fallbacks = run.fallbacks.filter(({ node, at }) => at < run.chaosEndedAt && isHealthy(node, at, at));
+  const late = served.filter(
+    (request) => request.error === undefined && request.tookMs > timeLimitMs(run, request),
+  );
+  const fallbacks = run.fallbacks.filter(
+    ({ node, at }) => at < run.chaosEndedAt && couldWork(run, node, at, at),
+  );
   return [
     ...failed
       .slice(0, 1)
@@ -79,8 +82,8 @@ function lostService(run: RunRecord, { onsets, isRestarting }: LivenessRecord): 
 
 function lastingDelay({ plan }: RunRecord, onsets: readonly Onset[], served: readonly Served[]): string[] {
   if (onsets.length === 0) return [];
-  const before = served.filter(({ sentAt, tookMs }) => sentAt + 1000 * tookMs < onsets[0]!.at);
-  const after = served.filter(({ sentAt }) => sentAt >= onsets.at(-1)!.at + 1000 * PAUSE_MS_MAX);
+  const before = served.filter(({ returnedAt }) => returnedAt < onsets[0]!.at);
+  const after = served.filter(({ invokedAt }) => invokedAt >= onsets.at(-1)!.at + 1000 * PAUSE_MS_MAX);
   // A shrunk plan may have too few requests for a measurement.
   const normalMs = before.length < 10 ? roundTripsMax * raceWindowMsOf(plan) : p90Of(before);
   const addedMs = onsets.map(({ fault }) => addedMsOf(fault)).filter((ms) => ms <= toleratedMs);
@@ -97,15 +100,16 @@ function p90Of(requests: readonly Served[]): number {
   return requests.map(({ tookMs }) => tookMs).sort((a, b) => a - b)[Math.floor(0.9 * requests.length)]!;
 }
 
-/** Returns the requests that were sent under the faults, except those that a joining or leaving node turned away. */
-function requestsOf({ plan, history, transfers }: RunRecord): Served[] {
+/** Returns the requests that were sent under the faults. */
+function requestsOf({ history, transfers }: RunRecord): Served[] {
   const all = [
     ...history
       .filter(({ phase }) => phase === 'workload')
       .map((op) => ({
         node: op.node,
-        sentAt: op.invokedAt,
-        tookMs: (op.returnedAt - op.invokedAt) / 1000,
+        invokedAt: op.invokedAt,
+        returnedAt: op.outcome === 'pending' ? op.invokedAt : op.returnedAt,
+        code: op.code,
         error: op.outcome === 'ok' ? undefined : op.code || op.outcome,
         name: describeOp(op),
       })),
@@ -113,13 +117,14 @@ function requestsOf({ plan, history, transfers }: RunRecord): Served[] {
       .filter(({ isFinal }) => !isFinal)
       .map((record) => ({
         node: record.node,
-        sentAt: record.sentAt,
-        tookMs: (record.answeredAt - record.sentAt) / 1000,
+        invokedAt: record.sentAt,
+        returnedAt: record.answeredAt,
+        code: record.error?.code ?? '',
         error: record.error && `${record.error.code} ${record.error.text}`,
         name: describeTransfer(record),
       })),
   ];
-  const isTurnedAway = ({ node, error = '' }: Served): boolean =>
-    /^(LOADING|MOVED)/.test(error) && plan.churn?.changes.some((change) => change.node === node) === true;
-  return all.filter((request) => !isTurnedAway(request)).sort((a, b) => a.sentAt - b.sentAt);
+  return all
+    .map((request) => ({ ...request, tookMs: (request.returnedAt - request.invokedAt) / 1000 }))
+    .sort((a, b) => a.invokedAt - b.invokedAt);
 }

@@ -20,7 +20,7 @@ import type { ConnectionRecord, PipelinedCommand } from '../workloads/pipelines.
 import type { CommandLine, Reply } from '../world/resp.ts';
 import type { Step } from './linearizability/redis-model.ts';
 import { formatReply, type Request, serialOrderViolation } from './linearizability/serial-order.ts';
-import { type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
+import { type Finding, findingOfSearch, mayHaveApplied, type RunRecord } from './oracle.ts';
 
 type Run = Pick<RunRecord, 'plan' | 'history' | 'pipelines' | 'coverage'>;
 
@@ -37,7 +37,7 @@ export function checkOneRedis(run: Run): Finding[] {
   const requests = run.pipelines.flatMap((connection) => requestsOf(run, connection, findings));
   const flushes = run.history.filter((op) => !op.isForeign);
   const violation = serialOrderViolation([...requests, ...flushRequestsOf(run.plan, flushes)]);
-  return violation === undefined ? findings : [{ oracle: 'one-redis', text: violation }, ...findings];
+  return violation === undefined ? findings : [findingOfSearch('one-redis', violation), ...findings];
 }
 
 /** Returns the flushes of the main workload that may have taken effect. */

@@ -16,14 +16,24 @@ import type { ConnectionRecord } from '../workloads/pipelines.ts';
 import type { ExpiryEvent } from '../workloads/subscriber.ts';
 import type { TransferRecord } from '../workloads/transfers.ts';
 import { EPOCH_MS } from '../world/clock.ts';
+import type { Health } from '../world/health.ts';
 import type { KeyState } from '../world/inspection.ts';
 import type { Micros } from '../world/schedule.ts';
+import { UNDECIDED } from './linearizability/checker.ts';
 
 /** A violation of a guarantee. */
 export interface Finding {
   /** The oracle that found it: `P1`, `P2`, …, `bounds`, `machine`. */
   readonly oracle: string;
   readonly text: string;
+}
+
+/** Stands for the oracle in the report of a search that reached its limit. That neither fails a run nor passes a key. */
+export const INCONCLUSIVE = 'inconclusive';
+
+/** Returns the finding for a search that found no order, which is a violation only if the search was complete. */
+export function findingOfSearch(oracle: string, text: string): Finding {
+  return text.includes(UNDECIDED) ? { oracle: INCONCLUSIVE, text: `${oracle}: ${text}` } : { oracle, text };
 }
 
 export type { KeyState };
@@ -43,6 +53,10 @@ export interface RunRecord {
   readonly expiryEvents: readonly ExpiryEvent[];
   /** The requests that left their log or were split, in order of time. */
   readonly fallbacks: readonly Fallback[];
+  /** When each node could not work. */
+  readonly health: Health;
+  /** The times at which some node was busy with long work, in order. */
+  readonly longWork: readonly Micros[];
   /** Returns true if a node, by its index, truly had no path to a member throughout a period. */
   readonly wasCutOff: (node: number, member: string, since: Micros, until: Micros) => boolean;
   /** Returns true if a node, at some time in a period, truly missed so many members that some key may have lacked its quorum. */
@@ -75,8 +89,6 @@ export interface RunRecord {
   readonly topologies: readonly { readonly node: string; readonly topology: Topology }[];
   /** A message for each node that holds orphaned rows at the end. */
   readonly orphans: readonly string[];
-  /** The times at which an origin extended a deadline, because a long command, load or reply was making progress. */
-  readonly extensions: readonly Micros[];
   /** A message for each epoch for which two nodes had different topologies. */
   readonly epochConflicts: readonly string[];
   /** Messages about requests still in flight, incomplete recovery and exceeded limits. */

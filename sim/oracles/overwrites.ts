@@ -19,7 +19,13 @@ import { exactPeriods, isAlwaysExact, type Period } from './fallbacks.ts';
 import { checkKey } from './linearizability/checker.ts';
 import { UPDATES, type UpdateAction } from './linearizability/model.ts';
 import { type Operation, SEARCH_LIMITS_DEFAULT } from './linearizability/search.ts';
-import { CLOCK_UNCERTAINTY_MS, type Finding, mayHaveApplied, type RunRecord } from './oracle.ts';
+import {
+  CLOCK_UNCERTAINTY_MS,
+  type Finding,
+  findingOfSearch,
+  mayHaveApplied,
+  type RunRecord,
+} from './oracle.ts';
 
 type Run = Pick<RunRecord, 'plan' | 'overwrites' | 'history' | 'fallbacks' | 'coverage'>;
 type Kind = Overwrite['kind'];
@@ -134,7 +140,7 @@ function orderViolation(
   );
   return verdict === 'linearizable'
     ? undefined
-    : { oracle, text: `no order of the writes explains the replies: ${text}` };
+    : findingOfSearch(oracle, `no order of the writes explains the replies: ${text}`);
 }
 
 function actionOf(request: Overwrite): UpdateAction {

@@ -22,7 +22,6 @@ import {
   isLinearizablePlan,
   type Plan,
 } from '../plans/plan.ts';
-import { startMsOf } from '../plans/plan-types.ts';
 import { type Access, accountKeyOf, PAIR_KEYS, type TransferRecord } from '../workloads/transfers.ts';
 import type { Micros } from '../world/schedule.ts';
 import { exactPeriods, hasReadFallenBack } from './fallbacks.ts';
@@ -31,6 +30,8 @@ import type { Step } from './linearizability/redis-model.ts';
 import { type Request, serialOrderViolation } from './linearizability/serial-order.ts';
 import { flushRequestsOf } from './one-redis.ts';
 import type { Finding, RunRecord } from './oracle.ts';
+import { findingOfSearch } from './oracle.ts';
+import { couldWork } from './service.ts';
 
 /** The final entries of each account; undefined for one that is not checked. */
 type Ledgers = readonly (readonly string[] | undefined)[];
@@ -38,7 +39,7 @@ type Ledgers = readonly (readonly string[] | undefined)[];
 export function checkSerializable(run: RunRecord): Finding[] {
   const { plan, transfers, coverage } = run;
   if (transfers.length === 0) return [];
-  const texts = transfers.flatMap((record) => availabilityViolation(plan, record) ?? []);
+  const texts = transfers.flatMap((record) => availabilityViolation(run, record) ?? []);
   const final = transfers.at(-1)!;
   if (hasExactTransactions(plan) && final.outcome === 'ok') {
     const isFlushed = run.history.some(({ kind }) => kind === 'flush');
@@ -54,7 +55,7 @@ export function checkSerializable(run: RunRecord): Finding[] {
     if (!isFlushed)
       texts.push(...safetyViolations(plan, exact, ledgers), ...earlyViolations(ordered, exactUntil));
   }
-  return texts.map((text) => ({ oracle: 'P14', text }));
+  return texts.map((text) => findingOfSearch('P14', text));
 }
 
 function violationsAmongFlushes({ plan, transfers, history }: RunRecord): string[] {
@@ -138,16 +139,14 @@ export function describeTransfer({ kind, number, node, sentAt }: TransferRecord)
   return `${kind} ${number} (at node ${node}, ${(sentAt / 1000).toFixed(3)} ms)`;
 }
 
-function availabilityViolation(plan: Plan, record: TransferRecord): string | undefined {
-  const { outcome, error, kind, isFinal, node, answeredAt } = record;
+function availabilityViolation(run: RunRecord, record: TransferRecord): string | undefined {
+  const { plan } = run;
+  const { outcome, error, kind, isFinal, node, sentAt, answeredAt } = record;
   if (outcome === 'pending') return `${describeTransfer(record)} was never answered`;
   if (error === undefined) return undefined;
   const isRead = kind === 'audit' || kind === 'lookup';
-  const isSurvivor =
-    !plan.churn?.changes.some((change) => change.node === node) &&
-    !plan.faults.some((fault) => fault.node === node && startMsOf(plan) + fault.atMs <= answeredAt / 1000);
-  const mustSucceed =
-    isFinal || (isSurvivor && (plan.failover === 'single' || (isFaultFree(plan) && !hasFlush(plan))));
+  const isCalm = plan.failover === 'single' || (isFaultFree(plan) && !hasFlush(plan));
+  const mustSucceed = isFinal || (isCalm && couldWork(run, node, sentAt, answeredAt));
   return mustSucceed || (isRead && error.code === 'UNKNOWN')
     ? `${describeTransfer(record)} failed: ${error.code} ${error.text}`
     : undefined;

@@ -13,7 +13,6 @@ import { hasExpiryRestart } from '../final-checks/expiry-restart.ts';
 import { hasLaggingReplica } from '../final-checks/lagging-replica.ts';
 import { hasLostMajority } from '../final-checks/lost-majority.ts';
 import { loadMutant, mutantNamed } from '../mutants/load.ts';
-import { UNDECIDED } from '../oracles/linearizability/checker.ts';
 import type { Finding } from '../oracles/oracle.ts';
 import { drawPlan, type Plan, type PlanBias } from '../plans/plan.ts';
 import { runPlan } from '../run.ts';
@@ -133,11 +132,6 @@ export interface Detection {
   readonly isFalsePositive: boolean;
 }
 
-/** Returns true if the linearizability search reached its limit, which is not a violation. */
-function isUndecided({ text }: Finding): boolean {
-  return text.includes(UNDECIDED);
-}
-
 /**
  * Runs seeds on the mutant until one fails, and then that seed on the original code. A bug of the original is in the
  * mutant too, so the other seeds need no second run. Returns undefined if no seed detects the mutant.
@@ -145,16 +139,13 @@ function isUndecided({ text }: Finding): boolean {
 export async function runMutantSearch(search: MutantSearch): Promise<Detection | undefined> {
   const { mutant, seedsMax, bias, oracle, mayDetect } = search;
   const runMutant = await mutantRunner(mutant);
-  const detects = (finding: Finding): boolean =>
-    !isUndecided(finding) && (oracle === undefined || finding.oracle === oracle);
+  const detects = (finding: Finding): boolean => oracle === undefined || finding.oracle === oracle;
   for (const seed of seedsToTry(seedsMax, recordedSeeds()[mutant])) {
     const plan = drawPlan(seed, bias);
     if (mayDetect?.(plan) === false) continue;
     const found = runMutant(plan).findings.find(detects);
     if (found === undefined) continue;
     const original = runPlan(plan).findings;
-    // A plan that is undecided on the original code says nothing about the mutant.
-    if (original.some(isUndecided)) continue;
     const finding = `${found.oracle}: ${found.text.split('\n')[0]}`;
     return { seed, finding, isFalsePositive: original.length > 0 };
   }

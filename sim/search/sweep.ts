@@ -16,14 +16,24 @@ export interface SeedOutcome {
   readonly hash: string;
   readonly events: number;
   readonly findings: readonly Finding[];
+  readonly inconclusive: readonly string[];
   readonly coverage: KeyCounts;
   readonly tallies: Tallies;
+}
+
+/**
+ * Returns how many seeds of a sweep may have a search that reaches its limit. The constant keeps a short sweep from failing
+ * by chance.
+ */
+export function inconclusiveMax(seeds: number): number {
+  return 5 + Math.floor(0.03 * seeds);
 }
 
 export class SweepStats {
   done = 0;
   failed = 0;
   events = 0;
+  #inconclusive = 0;
   readonly hashOf: Map<number, string> = new Map();
   readonly #coverage = new SweepCoverage();
   readonly #totals = new Coverage();
@@ -41,6 +51,12 @@ export class SweepStats {
     this.#coverage.add(outcome.coverage);
     for (const [name, count] of Object.entries(outcome.tallies)) this.#totals.tally(name, count);
     this.hashOf.set(outcome.seed, outcome.hash);
+    if (outcome.inconclusive.length > 0) {
+      this.#inconclusive++;
+      process.stdout.write(
+        `INCONCLUSIVE --seed ${outcome.seed}: ${outcome.inconclusive[0]!.slice(0, 200)}\n`,
+      );
+    }
     if (outcome.findings.length > 0) {
       this.failed++;
       this.#report(outcome, `--seed ${outcome.seed}`);
@@ -62,10 +78,15 @@ export class SweepStats {
     process.stdout.write(`${process.stdout.isTTY ? '\n' : ''}${lines.join('\n')}\n`);
   }
 
-  /** Prints the summary. Seeds that were not run count as failures. */
+  /** Prints the summary. Seeds that were not run count as failures, and so does an excess of inconclusive ones. */
   end(wanted: number): void {
     for (const [name, count] of Object.entries(this.#totals.tallies).sort())
       process.stdout.write(`${String(count).padStart(8)} ${name}\n`);
+    const allowed = inconclusiveMax(this.done);
+    const isExceeded = this.#inconclusive > allowed;
+    if (isExceeded) this.failed++;
+    const label = isExceeded ? 'FAILED: ' : '';
+    process.stdout.write(`${label}${this.#inconclusive} seeds were inconclusive, and ${allowed} may be\n`);
     if (this.done < wanted) {
       process.stdout.write(`FAILED: ${wanted - this.done} seeds were not run: a worker died\n`);
       this.failed += wanted - this.done;

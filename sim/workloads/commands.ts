@@ -72,6 +72,8 @@ export function requestOf(plan: Plan, op: PlanOp, record: OpRecord, context: str
  */
 export function deadlinesOf(plan: Plan, { kind, key, command, collection }: PlanOp): number {
   if (kind === 'exists' || command === 'MGET') return 10;
+  // A flush pauses the logs, commits its mark, resumes the logs, and sends the mark to all members.
+  if (kind === 'flush') return 4;
   // These are pipelines of two GETs.
   if (kind === 'sum' ? hasTwins(plan) : kind === 'read' && command === undefined && key < (plan.twinned ?? 0))
     return 2;

@@ -21,9 +21,11 @@ import type { Fallback } from '../monitors/fallbacks.ts';
 import { isAlwaysExact } from '../oracles/fallbacks.ts';
 import { isFaultFree } from '../oracles/fault-free.ts';
 import type { Finding } from '../oracles/oracle.ts';
+import { couldWork } from '../oracles/service.ts';
 import { hasDefaultSettings, hasLoggedWrites } from '../plans/plan.ts';
-import { lastRequestMsOf, type Plan, raceWindowMsOf, startMsOf } from '../plans/plan-types.ts';
+import { lastRequestMsOf, type Plan, raceWindowMsOf } from '../plans/plan-types.ts';
 import type { Machine } from '../world/cluster.ts';
+import type { Health } from '../world/health.ts';
 import type { CommandLine } from '../world/resp.ts';
 import { type Call, type Client, describeCall } from './client.ts';
 
@@ -50,12 +52,14 @@ interface Request {
 export class LargeValues {
   readonly #client: Client;
   readonly #plan: Plan;
+  readonly #health: Health;
   readonly #random: Prng;
   readonly #requests: Request[] = [];
   readonly #values: Set<string> = new Set();
 
   /** @param plan must have `largeValues` */
-  constructor(client: Client, plan: Plan) {
+  constructor(client: Client, plan: Plan, health: Health) {
+    this.#health = health;
     this.#client = client;
     this.#plan = plan;
     this.#random = new Prng(plan.seed ^ 0x1a69);
@@ -181,14 +185,7 @@ export class LargeValues {
   }
 
   #mustSucceed({ machine, call }: Request): boolean {
-    const plan = this.#plan;
-    const isMoving = plan.churn?.changes.some(({ node }) => node === machine.index) === true;
-    const isHit = plan.faults.some(({ node, atMs, forMs }) => {
-      const fromMs = startMsOf(plan) + atMs;
-      return (
-        node === machine.index && fromMs <= call.answeredAt / 1000 && call.sentAt / 1000 <= fromMs + forMs
-      );
-    });
-    return !isMoving && !isHit && (isFaultFree(plan) || plan.failover === 'single');
+    const isCalm = isFaultFree(this.#plan) || this.#plan.failover === 'single';
+    return isCalm && couldWork({ health: this.#health }, machine.index, call.sentAt, call.answeredAt);
   }
 }

@@ -21,6 +21,7 @@ import { isFaultFree } from '../oracles/fault-free.ts';
 import type { Model } from '../oracles/linearizability/model.ts';
 import { type Operation, search } from '../oracles/linearizability/search.ts';
 import type { Finding } from '../oracles/oracle.ts';
+import { INCONCLUSIVE } from '../oracles/oracle.ts';
 import { finalTimeoutMsOf, type Plan, type StateChange } from '../plans/plan-types.ts';
 import type { Machine, SimulatedNode } from '../world/cluster.ts';
 import { type CommandLine, type Reply, SERVER_CONTEXT, sendPipeline } from '../world/resp.ts';
@@ -291,6 +292,13 @@ export class StateChanges {
     ];
     const { verdict } = search(entryModel, operations);
     if (verdict === 'linearizable') return;
+    if (verdict === 'unknown') {
+      this.#findings.push({
+        oracle: INCONCLUSIVE,
+        text: `P16: the order of the changes of the ${entry} is undecided`,
+      });
+      return;
+    }
     const lines = operations
       .sort((a, b) => a.invoke - b.invoke)
       .map((one) => `${one.invoke / 1000}–${one.return / 1000} ms ${entryModel.text(one.action)}`);

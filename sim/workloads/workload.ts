@@ -96,9 +96,6 @@ export class Workload {
       plan.sites?.roundTripMs ?? 0,
     );
     cluster.onEnd = (machine) => this.#ended(machine);
-    cluster.onFreeze = (machine) => {
-      for (const record of this.#inFlight) if (record.node === machine.index) record.disturbed = true;
-    };
   }
 
   /** Schedules every request of the plan. */
@@ -120,7 +117,7 @@ export class Workload {
     const op = { atMs: 0, node: machine.index, kind: 'flush', key: 0 } as const;
     const record = this.#record(machine, op, 1, {});
     // It waits for the earlier commands of its connection, so no deadline applies.
-    record.isForeign = record.disturbed = true;
+    record.isForeign = true;
     return (reply) => this.#answered(op, record, reply instanceof ErrorReply ? reply : {});
   }
 
@@ -148,7 +145,7 @@ export class Workload {
     if (!plan.usesRequestIds || record.phase !== 'workload' || isReadOnly(record) || isBlind) return false;
     const request = requestOf(plan, op, record, undefined);
     if (request.isTransaction || request.commands.length !== 1) return false;
-    record.hasId = record.disturbed = true;
+    record.hasId = true;
     this.#retrying.send(machine, request.commands[0]!, (reply) =>
       this.#answered(op, record, resultOf(request, [reply])),
     );
@@ -185,7 +182,6 @@ export class Workload {
       result: undefined,
       reply: 0,
       answers: 0,
-      disturbed: machine.frozen || machine.slowUs > 0 || machine.busyUntil > this.#schedule.now,
     };
     this.history.push(record);
     this.pending++;
@@ -322,7 +318,6 @@ export class Workload {
     this.#retrying.connectionLost(machine);
     for (const record of [...this.#inFlight]) {
       if (record.node !== machine.index || record.hasId) continue;
-      record.disturbed = true;
       record.code = 'connection-lost';
       this.#settle(record, isReadOnly(record) ? 'none' : 'unknown');
     }

@@ -1,9 +1,11 @@
 /**
  * Records which nodes could truly reach which, from the state of the simulated machines and links. Neither the plan nor the
- * belief of a node enters it. `sim/monitors/fallbacks.ts` uses it to decide whether a fallback was justified.
+ * belief of a node enters it. `sim/monitors/fallbacks.ts` uses it to decide whether a fallback was justified. Each sample also
+ * updates the health of the single machines.
  */
 
 import type { Cluster, Machine } from './cluster.ts';
+import { Health } from './health.ts';
 import type { Micros, Schedule } from './schedule.ts';
 
 const sampleIntervalUs = 25_000;
@@ -30,13 +32,12 @@ export const SUSTAINED_US = 1_000_000;
 export class Reachability {
   /** Since when all nodes have been running, and have had prompt direct links; infinity while they do not. */
   wholeSince: Micros = Number.POSITIVE_INFINITY;
+  readonly health: Health = new Health();
   readonly #schedule: Schedule;
   readonly #cluster: Cluster;
   readonly #views: readonly (readonly View[])[];
-  /** For each machine, since when it has reached all others, and when it was last recovering from a loss of data. */
+  /** For each machine, since when it has reached all others. */
   readonly #reachesAllSince: Micros[];
-  readonly #recoveringAt: Micros[];
-  readonly #unwritableAt: Micros[];
   /** For each machine, each change of the number of members to which it had no prompt path, or that had lost data. */
   readonly #misses: readonly { readonly at: Micros; readonly count: number }[][];
   #sampledAt: Micros = 0;
@@ -48,8 +49,6 @@ export class Reachability {
     this.#views = machines.map(() => machines.map(() => new View()));
     this.#misses = machines.map(() => []);
     this.#reachesAllSince = machines.map(() => Number.POSITIVE_INFINITY);
-    this.#unwritableAt = machines.map(() => Number.NEGATIVE_INFINITY);
-    this.#recoveringAt = machines.map(() => Number.NEGATIVE_INFINITY);
   }
 
   /** Samples the cluster, now and until the run ends. */
@@ -84,16 +83,6 @@ export class Reachability {
     return cutOffSince <= since || cutOffs.some((period) => period.since <= since && until <= period.until);
   }
 
-  /** Returns true if the machine's disk was full or had failed at some time since `since`. */
-  wasUnwritable(index: number, since: Micros): boolean {
-    return this.#unwritableAt[index]! >= since;
-  }
-
-  /** Returns true if, at some time since `since`, the machine had lost data and not yet reached all others for long. */
-  wasRecovering(index: number, since: Micros): boolean {
-    return this.#recoveringAt[index]! >= since;
-  }
-
   sample(): void {
     const { machines, network } = this.#cluster;
     const { now } = this.#schedule;
@@ -111,7 +100,7 @@ export class Reachability {
     let isWhole = (prompt & present) === present;
     for (const machine of machines) {
       const { index } = machine;
-      if (machine.disk.volume.bytesMax === 0 || machine.hasWriteFailed) this.#unwritableAt[index] = now;
+      this.health.sample(machine, this.#sampledAt, now);
       const direct = hasBit(prompt, index) ? fast[index]! & prompt : 0;
       const near = neighborsOf(direct, fast) & prompt;
       // A node's own absence is no evidence about the others, so it then has the links that it could open.
@@ -136,7 +125,8 @@ export class Reachability {
       const count = machines.filter(
         (other) =>
           other.state !== 'unborn' &&
-          (this.wasMissed(index, other.index, now) || this.wasRecovering(other.index, this.#sampledAt)),
+          (this.wasMissed(index, other.index, now) ||
+            this.health.had(other.index, ['recovering'], this.#sampledAt)),
       ).length;
       if (count !== this.#misses[index]!.at(-1)?.count) this.#misses[index]!.push({ at: now, count });
       this.#sampleRecovery(machine, isRunning(machine) && (connected & present) === present);
@@ -150,8 +140,10 @@ export class Reachability {
     const { now } = this.#schedule;
     const since = reachesAll ? Math.min(this.#reachesAllSince[index]!, now) : Number.POSITIVE_INFINITY;
     this.#reachesAllSince[index] = since;
-    const wasRecovering = Math.max(lostDataAt, this.#recoveringAt[index]!) >= this.#sampledAt;
-    if (wasRecovering && now - Math.max(since, lostDataAt) < recoveryUs) this.#recoveringAt[index] = now;
+    const wasRecovering =
+      lostDataAt >= this.#sampledAt || this.health.had(index, ['recovering'], this.#sampledAt);
+    if (wasRecovering && now - Math.max(since, lostDataAt) < recoveryUs)
+      this.health.add(index, 'recovering', this.#sampledAt, now);
   }
 }
 

@@ -39,7 +39,7 @@ export function checkKey<K, S extends KeyValue, A>(
   const { verdict, configurations, steps } = search(model, operations, limits);
   let text = '';
   if (verdict === 'unknown') {
-    text = `${UNDECIDED} ${configurations} configurations and ${steps} steps: this counts as not passed`;
+    text = `${UNDECIDED} ${configurations} configurations and ${steps} steps`;
   } else if (verdict === 'violated') text = explain(model, operations, limits, timeText);
   return { key, verdict, operations: operations.length, configurations, text };
 }

@@ -8,6 +8,7 @@ import type { RunRecord } from '../../../sim/oracles/oracle.ts';
 import { livenessBias } from '../../../sim/plans/features.ts';
 import { drawPlan } from '../../../sim/plans/plan.ts';
 import type { GrayFault, LivenessMode } from '../../../sim/plans/plan-types.ts';
+import { Health } from '../../../sim/world/health.ts';
 import { fallbackOf } from '../../support/fallbacks.ts';
 
 const plans = Array.from({ length: 600 }, (_, at) => drawPlan(at + 1));
@@ -61,7 +62,10 @@ describe('P15', () => {
       unhealthy,
     } as Onset;
     const leaderChanges = more.liveness?.leaderChanges ?? [];
+    const health = new Health();
+    for (const node of unhealthy) health.add(node, 'degraded', onsetAt);
     const run = {
+      health,
       plan: { ...plans[1]!, liveness: { mode } },
       history,
       transfers: [],

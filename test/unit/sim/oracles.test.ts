@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { Coverage } from '../../../sim/monitors/coverage.ts';
 import type { Fallback } from '../../../sim/monitors/fallbacks.ts';
 import type { OpRecord } from '../../../sim/monitors/history.ts';
+import { checkAcknowledged } from '../../../sim/oracles/acknowledged.ts';
 import { checkBounds } from '../../../sim/oracles/bounds.ts';
 import { checkCounters } from '../../../sim/oracles/counters.ts';
 import { checkExactlyOnce } from '../../../sim/oracles/exactly-once.ts';
@@ -16,6 +17,9 @@ import { checkSnapshots } from '../../../sim/oracles/snapshots.ts';
 import { drawPlan } from '../../../sim/plans/plan.ts';
 import { requestOf } from '../../../sim/workloads/commands.ts';
 import { EPOCH_MS } from '../../../sim/world/clock.ts';
+import { Health } from '../../../sim/world/health.ts';
+import { rowKeyOf } from '../../../src/rows/key.ts';
+import { encodeTimestamp } from '../../../src/rows/row.ts';
 import { fallbackOf } from '../../support/fallbacks.ts';
 
 type Step = Partial<OpRecord> & Pick<OpRecord, 'kind'>;
@@ -30,8 +34,8 @@ function runOracle(oracle: Oracle, strict: boolean, steps: readonly Step[], more
   const plan = { seed: 2, strict, n: 3, r: 2, w: 2, nodes: 3, twinned: 1, faults: [{ kind: 'cut' }] };
   const coverage = new Coverage();
   const run = { plan, history, coverage, expiryEvents: [], fallbacks: [], ...more } as unknown as RunRecord;
-  const findings = oracle(run).map(({ text }) => text);
-  return { text: findings.join('\n'), counts: coverage.counts };
+  const findings = oracle(run);
+  return { findings, text: findings.map(({ text }) => text).join('\n'), counts: coverage.counts };
 }
 
 describe('a counter', () => {
@@ -77,6 +81,7 @@ describe('a read of two keys', () => {
     const torn: Step = { kind: 'read', isTorn: true };
     assert.match(runOracle(checkSnapshots, true, [torn]).text, /half of an atomic write/);
     assert.deepEqual(runOracle(checkSnapshots, true, [{ kind: 'flush', outcome: 'unknown' }, torn]), {
+      findings: [],
       text: '',
       counts: { snapshots: { checked: 0, skipped: 1 } },
     });
@@ -108,14 +113,62 @@ describe('a linearizable key', () => {
     assert.match(text({ kind: 'place' }, rename, rename), /not linearizable/);
   });
 
-  it('is counted as skipped if too many conditional writes have an unknown outcome', () => {
+  it('is searched even if many conditional writes have an unknown outcome', () => {
     const lost = Array.from({ length: 9 }, (): Step => ({ kind: 'setnx', outcome: 'unknown' }));
-    const { counts } = runOracle(checkLinearizable, true, [
-      ...lost,
-      { kind: 'del' },
-      { kind: 'write', key: 1 },
-    ]);
-    assert.deepEqual(counts, { linearizable: { checked: 1, skipped: 1 } });
+    assert.equal(text(...lost, { kind: 'del' }), '');
+    assert.match(text(...lost, { kind: 'del' }, { kind: 'read', seen: 99 }), /not linearizable/);
+  });
+
+  it('is inconclusive, and counted as skipped, if its search reaches the limit', () => {
+    const writes = Array.from(
+      { length: 24 },
+      (): Step => ({ kind: 'write', invokeOrder: 0, returnOrder: 500 }),
+    );
+    const reads = writes.map(
+      (_, at): Step => ({ kind: 'read', seen: at + 1, invokeOrder: 0, returnOrder: 500 }),
+    );
+    const impossible: Step = { kind: 'read', seen: 99, invokeOrder: 600, returnOrder: 601 };
+    const steps: Step[] = [...writes, ...reads, { kind: 'setnx', reply: 1 }, { kind: 'del' }, impossible];
+    const { findings, counts } = runOracle(checkLinearizable, true, steps);
+    assert.deepEqual(
+      findings.map(({ oracle }) => oracle),
+      ['inconclusive'],
+    );
+    assert.deepEqual(counts, { linearizable: { checked: 0, skipped: 1 } });
+  });
+});
+
+describe('an acknowledged write that no disk stored', () => {
+  /** The write is sent at 60 s. The earlier ones have timestamps of 1 s. */
+  const text = (before: readonly Step[], write: Partial<Step>, jumpMs: number, jumpAtMs = 0): string => {
+    const faults = [{ kind: 'clock-jump', atMs: jumpAtMs, amount: jumpMs }];
+    const early = encodeTimestamp({ time: EPOCH_MS + 1000, logical: 0, actor: 1, counter: 1 });
+    const diskMonitor = {
+      ...{ timestamps: new Map(before.map((_, at) => [at + 1, early])), merged: new Set([1]) },
+      deadMax: new Map([
+        [rowKeyOf('key0'), encodeTimestamp({ time: EPOCH_MS + 60_000, logical: 0, actor: 1, counter: 2 })],
+      ]),
+    };
+    const plan = { ...drawPlan(1), n: 3, r: 1, w: 1, strict: false, siblings: undefined, faults };
+    const more = { plan, diskMonitor, chaosEnded: [], recovered: [], beforeRepair: [] };
+    const last: Step = { kind: 'write', invokedAt: 60e6, returnedAt: 60e6, ...write };
+    return runOracle(checkAcknowledged, false, [...before, last], more as unknown as RunRecord).text;
+  };
+
+  it('is lost if nothing overwrote it, whatever the clocks did', () => {
+    assert.match(text([], {}, -3_600_000), /no disk ever stored it/);
+  });
+
+  it('may lose to an earlier write only if a clock has been that far behind', () => {
+    assert.equal(text([{ kind: 'write' }], {}, -59_000), '');
+    assert.match(text([{ kind: 'write' }], {}, -58_000), /no disk ever stored it/);
+    assert.match(text([{ kind: 'write' }], {}, -59_000, 61_000), /no disk ever stored it/);
+  });
+
+  it('may have expired at once only if a clock has been wrong by its TTL', () => {
+    const expiring: Partial<Step> = { kind: 'expire', expireAt: EPOCH_MS + 80_000 };
+    assert.equal(text([], expiring, 20_000), '');
+    assert.match(text([], expiring, 5000), /no disk ever stored it/);
   });
 });
 
@@ -158,6 +211,8 @@ describe('a fault-free run', () => {
     const more = {
       plan,
       fallbacks,
+      health: new Health(),
+      longWork: [],
       lackedMajority: () => false,
       faults: [],
       leftovers: [],
