@@ -26,7 +26,7 @@ export interface SeedOutcome {
  * by chance.
  */
 export function inconclusiveMax(seeds: number): number {
-  return 5 + Math.floor(0.03 * seeds);
+  return 3 + Math.floor(0.01 * seeds);
 }
 
 export class SweepStats {

@@ -18,10 +18,10 @@ function sweepOf(context: TestContext, seeds: number, undecided: number): { fail
 }
 
 it('a sweep fails only if too many seeds are inconclusive', (context) => {
-  const within = sweepOf(context, 1000, 35);
+  const within = sweepOf(context, 1000, 13);
   assert.equal(within.failed, 0);
-  assert.match(within.text, /^35 seeds were inconclusive/m);
-  const beyond = sweepOf(context, 1000, 36);
+  assert.match(within.text, /^13 seeds were inconclusive/m);
+  const beyond = sweepOf(context, 1000, 14);
   assert.equal(beyond.failed, 1);
-  assert.match(beyond.text, /^FAILED: 36 seeds were inconclusive/m);
+  assert.match(beyond.text, /^FAILED: 14 seeds were inconclusive/m);
 });
