@@ -481,7 +481,7 @@ describe('verdicts', () => {
     const tight = { ...SEARCH_LIMITS_DEFAULT, configurationsMax: 500 };
     const { verdict, text } = checkKey('k', UPDATES, history, tight);
     assert.equal(verdict, 'unknown');
-    assert.match(text, /not passed/);
+    assert.match(text, /^undecided after/);
     assert.equal(search(UPDATES, history).verdict, 'violated');
     assert.equal(search(UPDATES, history, { ...SEARCH_LIMITS_DEFAULT, stepsMax: 100 }).verdict, 'unknown');
     assert.equal(search(UPDATES, history, { ...SEARCH_LIMITS_DEFAULT, setBytesMax: 100 }).verdict, 'unknown');
