@@ -152,8 +152,6 @@ export class Cluster {
   readonly network: SimNetwork;
   /** Exceptions and failed starts of nodes. Each is a finding. */
   readonly faults: string[] = [];
-  /** The times at which an origin extended a deadline, in microseconds. */
-  readonly extensions: number[] = [];
   /** The operator has forced a removal, so one node has chosen an epoch alone. */
   wasForced = false;
   /** Epochs for which two nodes had different topologies. Each is a finding. */
@@ -174,8 +172,6 @@ export class Cluster {
   beforeEnd: ((machine: Machine) => void) | undefined;
   /** Called when a process exits, so that its clients can be notified. */
   onEnd: ((machine: Machine) => void) | undefined;
-  /** Called when a process is frozen or slowed, since its requests may then miss their deadlines. */
-  onFreeze: ((machine: Machine) => void) | undefined;
   readonly #schedule: Schedule;
   readonly #trace: Trace;
   readonly #config: ClusterConfig;
@@ -405,7 +401,6 @@ export class Cluster {
   slowCpu(index: number, slowUs: number): void {
     const machine = this.machines[index]!;
     machine.slowUs = slowUs;
-    if (slowUs > 0) this.onFreeze?.(machine);
   }
 
   /**
@@ -473,7 +468,6 @@ export class Cluster {
     if (!machine.up || machine.frozen) return;
     machine.frozen = true;
     machine.frozenAt = this.#schedule.now;
-    this.onFreeze?.(machine);
   }
 
   /** Resumes the process and handles its queued inputs in order. */
@@ -655,7 +649,6 @@ export class Cluster {
     if (event === 'topology-learned') machine.epochLearned = Number(fields!.epoch);
     if (event === 'command-failed') this.faults.push(`${machine.id} threw in a command: ${fields!.error}`);
     if (event === 'storage-loss-found') machine.lostDataAt = this.#schedule.now;
-    if (event === 'deadline-extended') this.extensions.push(this.#schedule.now);
     this.#trace.add(this.#schedule.now, EVENT.log, machine.index, event.length, 0);
     this.#trace.log(
       this.#schedule.now,
