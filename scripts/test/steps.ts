@@ -41,6 +41,7 @@ const staticChecks = [
   command('types', 20, bin('tsc'), '--noEmit'),
   command('types of the page', 2, bin('tsc'), '--noEmit', '-p', 'tsconfig.page.json'),
   command('layers', 2, node, 'scripts/check-layers.ts'),
+  command('mutants', 1, node, 'scripts/check-mutants.ts'),
 ];
 const compatTypes = command('types of test/compat', 10, bin('tsc'), '--noEmit', '-p', compat);
 

@@ -1,12 +1,9 @@
-/** Every mutant's patches apply to the source, and a search tries its recorded seed first. */
+/** How mutants are patched in, loaded and searched for. `scripts/check-mutants.ts` checks that their patches apply. */
 
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { applyMutant, loadMutant, MUTANTS, mutantNamed } from '../../sim/mutants/load.ts';
 import { MUTANT_SEARCHES, mutantSearchOf, seedsToTry } from '../../sim/search/mutant-search.ts';
-
-const sourceOf = (file: string): string => readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8');
 
 describe('mutants', () => {
   it('have unique names, and at most one search each', () => {
@@ -24,16 +21,6 @@ describe('mutants', () => {
     assert.deepEqual(seedsToTry(3, undefined), [1, 2, 3]);
     assert.deepEqual(seedsToTry(2, 7), [1, 2]);
   });
-
-  for (const mutant of MUTANTS) {
-    it(`${mutant.name} applies`, () => {
-      assert.ok(mutant.patches.length > 0);
-      for (const file of new Set(mutant.patches.map((patch) => patch.file))) {
-        const source = sourceOf(file);
-        assert.notEqual(applyMutant(mutant, file, source), source);
-      }
-    });
-  }
 
   it('throw an error that names the mutant and the file if a patch no longer applies', () => {
     const patch = { file: 'src/a.ts', original: 'x = 1;', mutated: 'x = 2;' };

@@ -57,7 +57,7 @@ describe('the test catalog', () => {
   });
 
   it('has a search for every mutant, or a test that names it', () => {
-    // That file checks that patches apply. It names some mutants without detecting them.
+    // That file tests the loader. It names some mutants without detecting them.
     const texts = files
       .filter((file) => file !== 'test/sim/mutants.test.ts')
       .map((file) => readFileSync(file, 'utf8'));
