@@ -9,10 +9,11 @@
 import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
+import { readChange, selectTests } from './test/changed.ts';
 import { type Job, killJobs, type Outcome, runJob } from './test/job.ts';
 import { expectedSeconds, runPool } from './test/pool.ts';
 import { runNumberOf } from './test/rotation.ts';
-import { BUNDLE, type Part, type Step, stepsOfFiles, stepsOfLevel } from './test/steps.ts';
+import { BUNDLE, type Part, type Step, stepsOfFiles, stepsOfLevel, stepsOfSelection } from './test/steps.ts';
 import { type Level, recordDuration } from './test/suite.ts';
 import { Summary } from './test/summary.ts';
 
@@ -22,15 +23,26 @@ npm test ci             what CI runs
 npm test all            everything
 npm test all 2/4        one of several parts of everything but the sweep
 npm test all sweep      the sweep
-npm test [all] FILE…    only these files; with "all", at full length, and a missing program is a failure`;
+npm test [all] FILE…    only these files; with "all", at full length, and a missing program is a failure
+npm test changed [REF]  the tests nearest to the changes since REF (default: HEAD), within DURE_TEST_BUDGET seconds
+npm test all changed [REF]  every test that those changes can affect`;
+
+const defaultBudgetSeconds = 75;
 
 function exitWithUsage(problem: string): never {
   console.error(`npm test: ${problem}\n\n${usage}`);
   process.exit(2);
 }
 
-function readArguments([...words]: readonly string[]): { level: Level; part?: Part; files: string[] } {
+function readArguments([...words]: readonly string[]): {
+  level: Level;
+  part?: Part;
+  ref?: string;
+  files: string[];
+} {
   const level = words[0] === 'ci' || words[0] === 'all' ? (words.shift() as Level) : 'quick';
+  if (level !== 'ci' && words[0] === 'changed' && words.length <= 2)
+    return { level, ref: words[1] ?? 'HEAD', files: [] };
   if (level === 'all' && words.join(' ') === 'sweep') return { level, part: 'sweep', files: [] };
   const fraction = level === 'all' && words.length === 1 ? /^(\d{1,3})\/(\d{1,3})$/.exec(words[0]!) : null;
   if (fraction !== null) {
@@ -42,11 +54,32 @@ function readArguments([...words]: readonly string[]): { level: Level; part?: Pa
   return { level, files: words.map((file) => relative('.', file)) };
 }
 
-const { level, part, files } = readArguments(process.argv.slice(2));
+/** Returns the steps to run, and lines to print before and after them. */
+function planOfChange(level: Level, ref: string): { planned: Step[]; report: string[] } {
+  const budget = process.env.DURE_TEST_BUDGET ?? String(defaultBudgetSeconds);
+  if (!/^\d+$/.test(budget)) exitWithUsage(`DURE_TEST_BUDGET=${budget}: expected a whole number of seconds`);
+  let change: ReturnType<typeof readChange>;
+  try {
+    change = readChange('.', ref);
+  } catch (error) {
+    exitWithUsage(`cannot compare with ${ref}: ${(error as Error).message.trim()}`);
+  }
+  const { files, report } = selectTests(
+    change,
+    ref,
+    level === 'all' ? Number.POSITIVE_INFINITY : Number(budget),
+  );
+  return { planned: stepsOfSelection(level, files), report };
+}
+
+const { level, part, ref, files } = readArguments(process.argv.slice(2));
+const change = ref === undefined ? undefined : planOfChange(level, ref);
 const planned =
-  files.length > 0
+  change?.planned ??
+  (files.length > 0
     ? stepsOfFiles(level, files)
-    : await stepsOfLevel(level, runNumberOf('.', process.env.DURE_CI_RUN), part);
+    : await stepsOfLevel(level, runNumberOf('.', process.env.DURE_CI_RUN), part));
+for (const line of change?.report ?? []) console.log(line);
 
 /** The file that lists the jobs that have passed, one name in each line. A resumed run skips them. */
 const resumeFile = process.env.DURE_TEST_RESUME;
@@ -76,6 +109,7 @@ const env: NodeJS.ProcessEnv = {
   // Some tests start this runner themselves.
   DURE_TEST_RECORD: undefined,
   DURE_TEST_RESUME: undefined,
+  DURE_TEST_BUDGET: undefined,
 };
 const summary = new Summary(level);
 const elapsedSeconds = (): number => performance.now() / 1000;
@@ -112,5 +146,5 @@ for (const [at, step] of steps.entries()) {
   );
   await runStep(step);
 }
-console.log(`\n${summary.format(elapsedSeconds(), seed)}`);
+console.log(`\n${summary.format(elapsedSeconds(), seed, change?.report)}`);
 process.exitCode = summary.failedIn(summary.outcomes) === 0 ? 0 : 1;

@@ -103,3 +103,11 @@ export const ALONE: readonly string[] = [
   'integration/redis-replica-faults',
   'integration/replacement',
 ];
+
+/** Files that tests depend on without a quoted path, for `npm test changed`. Both sides are globs from the root. */
+export const UNNAMED_INPUTS: Readonly<Record<string, string>> = {
+  '{package.json,package-lock.json,test/support/seed.ts,test/support/force-exit.ts}': 'test/**',
+  '**/*.md': 'test/unit/scripts/documents.test.ts',
+  'page/**': 'test/integration/{page,tours}.test.ts',
+  'test/compat/package*.json': 'test/compat/**',
+};

@@ -1,10 +1,11 @@
 /** The steps of a test run at each level. */
 
-import { join, resolve, sep } from 'node:path';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { SHARES } from './catalog.ts';
 import type { Job } from './job.ts';
 import { divideIntoShares } from './rotation.ts';
-import { fileJob, fileJobs, type Level, levelOf, searchJobs, testFiles } from './suite.ts';
+import { fileJob, fileJobs, type Level, levelOf, partialJobs, searchJobs, testFiles } from './suite.ts';
 
 export interface Step {
   readonly name: string;
@@ -97,15 +98,22 @@ export async function stepsOfLevel(level: Level, run: number, part?: Part): Prom
   return [prepared, ...(part.index === 1 ? [checks] : []), step(name, own)];
 }
 
-export function stepsOfFiles(level: Level, files: readonly string[]): Step[] {
-  const isIn = (folder: string): boolean =>
-    files.some((file) => resolve(file).startsWith(resolve(folder) + sep));
+function preparationOf(level: Level, files: readonly string[]): Step {
+  const isIn = (folder: string): boolean => files.some((file) => file.startsWith(`${folder}/`));
+  const needsLibraries = isIn(compat) && (level !== 'quick' || !existsSync(join(compat, 'node_modules')));
   const startsNodes = [compat, 'test/integration', 'test/released'].some(isIn);
-  return [
-    preparation([
-      ...(level !== 'quick' && isIn(compat) ? [installCompat] : []),
-      ...(startsNodes ? [installOlder, BUNDLE] : []),
-    ]),
-    step('chosen tests', files.map(fileJob)),
-  ];
+  return preparation([
+    ...(needsLibraries ? [installCompat] : []),
+    ...(startsNodes ? [installOlder, BUNDLE] : []),
+  ]);
+}
+
+/** Each file gets a process of its own. */
+export function stepsOfFiles(level: Level, files: readonly string[]): Step[] {
+  return [preparationOf(level, files), step('chosen tests', files.map(fileJob))];
+}
+
+/** The files share processes as they do in a full run. */
+export function stepsOfSelection(level: Level, files: readonly string[]): Step[] {
+  return [preparationOf(level, files), step('affected tests', partialJobs(files))];
 }

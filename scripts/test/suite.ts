@@ -69,6 +69,23 @@ export function fileJobs(files: readonly string[]): Job[] {
   return [...Map.groupBy(files, jobNameOf)].map(([name, members]) => testJob(name, members));
 }
 
+/** The time that a process needs to load the product. */
+const loadSeconds = 2;
+let jobOfFile: ReadonlyMap<string, Job> | undefined;
+
+/** Like `fileJobs`, for files that may be only a part of their jobs. A job's files are taken to be equally slow. */
+export function partialJobs(files: readonly string[]): Job[] {
+  const filesOf = ({ work }: Job): readonly string[] => ('files' in work ? work.files : []);
+  jobOfFile ??= new Map(fileJobs(testFiles()).flatMap((job) => filesOf(job).map((file) => [file, job])));
+  return [...Map.groupBy(files, (file) => jobOfFile!.get(file)!)].map(([whole, members]) => {
+    const count = filesOf(whole).length;
+    if (members.length === count) return whole;
+    const seconds = Math.min(whole.seconds, loadSeconds + (whole.seconds * members.length) / count);
+    const name = `${whole.name}, ${members.length} of ${count} files`;
+    return { ...whole, name, work: { files: members.toSorted() }, seconds };
+  });
+}
+
 /** A mutant's name decides its job, so that a new mutant moves no other to another job. */
 export async function searchJobs(): Promise<Job[]> {
   // This import loads the whole simulation, which plain `npm test` does not need here.

@@ -80,8 +80,11 @@ export class Summary {
     return `  replay: ${[...variables, 'npm test', ...level, ...files].join(' ')}`;
   }
 
-  /** Returns the summary. Its last line is `N passed, N failed`. */
-  format(totalSeconds: number, seed: string): string {
+  /**
+   * Returns the summary. Its last line is `N passed, N failed`.
+   * @param coverage lines that say which tests the run left out
+   */
+  format(totalSeconds: number, seed: string, coverage: readonly string[] = []): string {
     const { outcomes } = this;
     const slowest = outcomes.flatMap(fileDurations).sort(([, a], [, b]) => b - a);
     const failures = [...textsOf(outcomes, 'late-error'), ...textsOf(outcomes, 'failed')];
@@ -99,6 +102,7 @@ export class Summary {
         (reason) => `  skipped: ${reason}${this.#isFailedSkip(reason) ? ' (counted as FAILED)' : ''}`,
       ),
       ...failures.slice(0, failuresMax).map((failure) => `  failed: ${failure}`),
+      ...coverage,
       this.#counts(outcomes),
     ].join('\n');
   }
