@@ -86,7 +86,7 @@ const resumeFile = process.env.DURE_TEST_RESUME;
 const passed =
   resumeFile !== undefined && existsSync(resumeFile) ? readFileSync(resumeFile, 'utf8').split('\n') : [];
 const steps = planned.flatMap((step) => {
-  const jobs = step.jobs.filter(({ name }) => step.isPreparation || !passed.includes(name));
+  const jobs = step.jobs.filter(({ name, isPreparation }) => isPreparation || !passed.includes(name));
   const skipped = step.jobs.length - jobs.length;
   const name = skipped === 0 ? step.name : `${step.name}, without ${skipped} that passed earlier`;
   return step.jobs.length === 0 ? [] : { name, jobs };

@@ -16,7 +16,7 @@ export const IN_PROCESS_FOLDERS: readonly string[] = ['unit', 'property', 'sim']
 /** The other tests that `npm test` runs. This list takes precedence. */
 export const QUICK: readonly string[] = [
   ...under('integration', 'clients monitoring sources tutorial'),
-  'released/surface',
+  'unit/sim/knobs',
   ...under('unit/node/logged', 'consensus leader-change linearizable retries'),
   'unit/node/leaderless/quorum',
   'unit/node/repair/repair',
@@ -53,13 +53,16 @@ export const PROMISES: Readonly<Record<string, readonly string[]>> = {
 export const ALWAYS_IN_CI: readonly string[] = [
   ...under('property', 'invalid-contexts cached-collections paxos splice topology'),
   'unit/node/*/*',
+  // The conversion of old formats, and the tools of other tests.
+  ...under('unit', 'migrate/* bench/* nemesis/* sim/* support/*'),
 ];
 
 /**
- * The tests that CI does not always run are divided into this many shares, and a run executes one of them. Raise it when
- * the expected duration of a run approaches 25 minutes.
+ * The tests that CI does not always run are divided into this many shares, and a run executes one of them. If the
+ * expected duration of a run approaches 25 minutes, shorten tests. Start with those that every run includes, because a
+ * second saved there is worth twelve in a share.
  */
-export const SHARES = 20;
+export const SHARES = 12;
 
 /** In-process tests that take more than about five seconds. */
 export const SLOW_IN_PROCESS: readonly string[] = [

@@ -17,6 +17,8 @@ export interface Job {
   readonly cores: number;
   /** True if no other job may run at the same time. */
   readonly isAlone?: boolean;
+  /** True if later steps depend on the job, so that a resumed run repeats it. */
+  readonly isPreparation?: boolean;
 }
 
 export interface Outcome {

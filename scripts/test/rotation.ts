@@ -27,7 +27,7 @@ export function runNumberOf(root: string, given: string | undefined): number {
 
 /** The time that a job adds to a run. */
 function costOf({ seconds, cores, isAlone }: Job): number {
-  return isAlone ? seconds : (seconds * Math.min(1, Math.max(0.5, cores))) / 2;
+  return isAlone ? seconds : (seconds * cores) / 2;
 }
 
 /**

@@ -10,8 +10,6 @@ import { fileJob, fileJobs, type Level, levelOf, partialJobs, searchJobs, testFi
 export interface Step {
   readonly name: string;
   readonly jobs: readonly Job[];
-  /** True if later steps depend on the jobs, so that a resumed run repeats them. */
-  readonly isPreparation?: boolean;
 }
 
 /** A part of the level `all`: its sweep, or the `index`th of `count` parts of the other jobs, from 1. */
@@ -28,14 +26,17 @@ const command = (name: string, seconds: number, ...argv: string[]): Job => ({
 
 /** The compatibility tests are a separate package, so that the root `npm ci` does not fetch their libraries. */
 const compat = join('test', 'compat');
-const installPrograms = command('third-party programs', 80, node, 'scripts/ensure-tools.ts');
+const preparing = (job: Job): Job => ({ ...job, isPreparation: true });
+const installPrograms = preparing(command('third-party programs', 80, node, 'scripts/ensure-tools.ts'));
 const install = (name: string, seconds: number, folder: string): Job =>
-  command(name, seconds, 'npm', 'ci', '--prefix', folder, '--prefer-offline', '--no-audit', '--no-fund');
+  preparing(
+    command(name, seconds, 'npm', 'ci', '--prefix', folder, '--prefer-offline', '--no-audit', '--no-fund'),
+  );
 const installCompat = install('compatibility libraries', 10, compat);
 const installOlder = install('dependencies of the releases', 2, join('test', 'released', 'dependencies'));
 
 /** Prints the path of the bundled command, from which later jobs start their nodes. */
-export const BUNDLE: Job = command('bundle', 8, node, 'scripts/bundle-for-tests.ts');
+export const BUNDLE: Job = preparing(command('bundle', 8, node, 'scripts/bundle-for-tests.ts'));
 
 const staticChecks = [
   command('lint', 20, bin('biome'), 'check', '--error-on-warnings', '.'),
@@ -62,10 +63,6 @@ function step(name: string, jobs: readonly Job[]): Step {
   return { name, jobs: jobs.toSorted((a, b) => rank(a) - rank(b) || b.seconds - a.seconds) };
 }
 
-function preparation(jobs: readonly Job[]): Step {
-  return { ...step('preparation', jobs), isPreparation: true };
-}
-
 /** All tests are one step, so that those that mostly wait run beside those that compute. */
 async function testStep(level: Level, run: number): Promise<Step> {
   const jobsOf = (...levels: Level[]): Job[] =>
@@ -87,22 +84,29 @@ export async function stepsOfLevel(level: Level, run: number, part?: Part): Prom
   const simulation = step('simulation', [sweep(level)]);
   if (part === 'sweep') return [simulation];
   const isQuick = level === 'quick';
-  const prepared = preparation([...(isQuick ? [] : [installPrograms, installCompat]), installOlder, BUNDLE]);
-  const checks = step('static checks', isQuick ? staticChecks : [...staticChecks, compatTypes]);
+  const hasChecks = part === undefined || part.index === 1;
+  // The checks use the core that the installation leaves idle. Only the types of test/compat must wait for it.
+  const prepared = step(hasChecks ? 'preparation and static checks' : 'preparation', [
+    ...(isQuick ? [] : [installPrograms, installCompat]),
+    installOlder,
+    BUNDLE,
+    ...(hasChecks ? staticChecks : []),
+  ]);
+  const lateChecks = hasChecks && !isQuick ? [compatTypes] : [];
   const tests = await testStep(level, run);
-  if (part === undefined) return [prepared, checks, tests, simulation];
+  if (part === undefined) return [prepared, step(tests.name, [...tests.jobs, ...lateChecks]), simulation];
   // The parts must not depend on the durations, because an earlier part may have recorded new ones.
   const names = tests.jobs.map(({ name }) => name).sort();
   const own = tests.jobs.filter(({ name }) => names.indexOf(name) % part.count === part.index - 1);
   const name = `tests, part ${part.index} of ${part.count} (npm test all sweep runs the sweep)`;
-  return [prepared, ...(part.index === 1 ? [checks] : []), step(name, own)];
+  return [prepared, step(name, [...own, ...lateChecks])];
 }
 
 function preparationOf(level: Level, files: readonly string[]): Step {
   const isIn = (folder: string): boolean => files.some((file) => file.startsWith(`${folder}/`));
   const needsLibraries = isIn(compat) && (level !== 'quick' || !existsSync(join(compat, 'node_modules')));
   const startsNodes = [compat, 'test/integration', 'test/released'].some(isIn);
-  return preparation([
+  return step('preparation', [
     ...(needsLibraries ? [installCompat] : []),
     ...(startsNodes ? [installOlder, BUNDLE] : []),
   ]);

@@ -102,7 +102,9 @@ describe('npm test changed', () => {
     assert.throws(() => readChange(root.path, 'nowhere'), /nowhere/);
   });
 
-  it('chooses the tests of a part of this project, and counts those that it leaves out', { skip: !existsSync('.git') && 'this copy is not a git repository' }, () => {
+  it('chooses the tests of a part of this project, and counts those that it leaves out', {
+    skip: !existsSync('.git') && 'this copy is not a git repository',
+  }, () => {
     const change = { ...readChange('.', 'HEAD'), changed: ['src/log/replicated-log.ts'] };
     const { files, report } = selectTests(change, 'main', 60);
     assert.ok(files.includes('test/property/replicated-log.test.ts'), `${files}`);

@@ -110,10 +110,7 @@ describe('CI', () => {
     const minutes = ciRuns.map((steps) =>
       steps.reduce((sum, { jobs }) => sum + expectedSeconds(jobs) / 60, 0),
     );
-    assert.ok(
-      Math.max(...minutes) <= 22,
-      `raise SHARES, or shorten tests: ${minutes.map(Math.round)} minutes`,
-    );
+    assert.ok(Math.max(...minutes) <= 22, `shorten tests: ${minutes.map(Math.round)} minutes`);
   });
 
   it('derives the number of the run from the commit', (context) => {
@@ -154,7 +151,7 @@ describe('npm test all', () => {
     it(`runs every check, test and search exactly once, ${how}`, async () => {
       const steps = (await Promise.all(parts.map((part) => stepsOfLevel('all', 0, part)))).flat();
       assert.deepEqual(contentOf(steps).sort(), [...files, ...searches].sort());
-      for (const name of [/^lint$/, /^types$/, /^1000 seeds/])
+      for (const name of [/^lint$/, /^types$/, /^mutants$/, /^types of test/, /^1000 seeds/])
         assert.equal(jobsOf(steps).filter((job) => name.test(job.name)).length, 1);
     });
 });
@@ -178,12 +175,18 @@ describe('the job pool', () => {
 
   it('runs two busy jobs at a time, and an exclusive one alone', async () => {
     const jobs = jobsNamed('abcXdef', 2);
-    assert.deepEqual(await overlapsOf(jobs), ['a', 'ab', 'bc', 'X', 'd', 'de', 'ef']);
-    assert.equal(expectedSeconds(jobs), 5);
+    assert.deepEqual(await overlapsOf(jobs), ['a', 'ab', 'bc', 'cd', 'de', 'ef', 'X']);
+    assert.equal(expectedSeconds(jobs), 7, 'two jobs that need two cores each take twice as long');
+  });
+
+  it('starts a later job that fits while an earlier one waits', async () => {
+    const jobs = [...jobsNamed('abc', 1), ...jobsNamed('d', 0.5)];
+    assert.deepEqual((await overlapsOf(jobs)).slice(0, 3), ['a', 'ab', 'abd']);
+    assert.equal(expectedSeconds(jobs), 2.25);
   });
 
   it('runs up to four jobs at a time if they mostly wait', async () => {
-    assert.deepEqual(await overlapsOf(jobsNamed('abcd', 0.6)), ['a', 'ab', 'abc', 'bcd']);
+    assert.deepEqual(await overlapsOf(jobsNamed('abcd', 0.7)), ['a', 'ab', 'abc', 'bcd']);
     assert.deepEqual(await overlapsOf(jobsNamed('abcde', 0.1)), ['a', 'ab', 'abc', 'abcd', 'bcde']);
   });
 });

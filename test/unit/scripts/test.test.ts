@@ -76,3 +76,8 @@ test('a Redis of another version counts as missing: `npm test` names the skipped
   install('7.2.11');
   assert.match(npmTest(env, ['all', file]).out, /\n2 passed, 0 failed\n$/);
 });
+
+test('`npm test changed` refuses an unknown commit and an invalid budget', () => {
+  assert.equal(npmTest({}, ['changed', 'no-such-commit']).code, 2);
+  assert.equal(npmTest({ DURE_TEST_BUDGET: 'soon' }, ['changed']).code, 2);
+});
