@@ -45,7 +45,9 @@ export function distancesTo(file: string, referrers: Referrers): Map<string, num
     for (const each of files) {
       if (distances.has(each)) continue;
       distances.set(each, distance);
-      for (const target of [each, ...foldersOf(each)]) {
+      // Some files list the tests of a folder. That does not make them depend on all that those tests use.
+      const folders = distance > 0 && each.endsWith('.test.ts') ? [] : foldersOf(each);
+      for (const target of [each, ...folders]) {
         const next = distance + (target === each ? 1 : folderDistance);
         if (referrers.has(target))
           byDistance[next] = [...(byDistance[next] ?? []), ...referrers.get(target)!];

@@ -26,6 +26,7 @@ const checkout = new Map(
     'test/any/by-mutant.test.ts': `${viaCluster} load('never-spread');`,
     'test/any/direct.test.ts': "const { spread } = await import('../../src/gossip/rumours.ts');",
     'test/any/types.test.ts': "import type { A } from '../../src/node.ts';\n// See 'src/node.ts'.",
+    'test/any/lists.test.ts': "glob('test/gossip/*.ts');",
     'test/any/reads.test.ts': "read('guide/start.txt'); glob('chart/templates/*.yaml');",
   }),
 );
