@@ -93,7 +93,10 @@ function comparable(prefix: string, reply: RespValue): string {
   return `${reply!.constructor.name} ${prefix === '#' ? items.length : items.map(show).sort().join()}`;
 }
 
-/** Sends a GET to each port every 10 ms, from a thread that large replies do not delay. When asked, posts the waits since the last time. */
+/** Frequent probes measure the waits. If those are not reported, a few GETs beside the long commands are enough. */
+const probePauseMs = given === undefined ? 100 : 10;
+
+/** Keeps sending a GET to each port, from a thread that large replies do not delay. When asked, posts the waits since the last time. */
 const probeSource = `
   const { parentPort, workerData: ports } = require('node:worker_threads');
   const waits = [];
@@ -102,7 +105,7 @@ const probeSource = `
     let [sentAt, count] = [0, 0];
     const send = () => { sentAt = performance.now(); socket.write('GET probe' + (count++ % 50) + '\\r\\n'); };
     const socket = require('node:net').connect({ port, host: '127.0.0.1', noDelay: true }, send);
-    socket.on('data', () => { waits.push(Math.round(performance.now() - sentAt)); setTimeout(send, 10); });
+    socket.on('data', () => { waits.push(Math.round(performance.now() - sentAt)); setTimeout(send, ${probePauseMs}); });
   }`;
 
 describe('commands on large collections', () => {

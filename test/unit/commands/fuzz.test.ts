@@ -7,6 +7,7 @@ import type { Command } from '../../../src/commands/table/command.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { encoded, FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 import { invocationsOf, mutationsOf, optionsOf, prefixesOf, type Words } from '../../support/invocations.ts';
+import { IS_LEVEL_ALL } from '../../support/level.ts';
 import { seed } from '../../support/seed.ts';
 
 const words = [
@@ -162,11 +163,14 @@ function faultOf(command: Command, random: Prng): string | undefined {
       if (tried.has(line)) continue;
       tried.add(line);
       // Mutations are too many to try on every key type, so they get the command's own type and a random one.
-      const keyKinds = prefixes.includes(rest)
+      const isPrefix = prefixes.includes(rest);
+      const keyKinds = isPrefix
         ? all
         : new Set([all.includes(ownKind) ? ownKind : random.pick(all), random.pick(all)]);
       for (const kind of keyKinds) {
-        for (const isQueued of [false, true]) {
+        // Below the level `all`, a line runs either alone or in a transaction, except for a whole command.
+        const isBoth = IS_LEVEL_ALL || (isPrefix && rest.length === whole.length);
+        for (const isQueued of isBoth ? [false, true] : [random.chance(0.5)]) {
           try {
             send(words, kind, isQueued);
           } catch (error) {

@@ -14,7 +14,7 @@ function begin(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ updates: OPERATIONS, nodes: 5, ...options });
   const at = (id: string) => new PumpedClient(cluster, id);
   const keys = Array.from({ length: 40 }, (_, index) => `key${index}`);
-  for (const id of cluster.ids) for (const key of keys) at(id).askAndWait(`SET ${key} old`);
+  for (const client of cluster.ids.map(at)) for (const key of keys) client.askAndWait(`SET ${key} old`);
   cluster.advance(100);
   const remote = keys.filter((key) => !cluster.node('n1').table.isReplica(slotOf(key), 'n1'));
   const a = remote[0]!;
