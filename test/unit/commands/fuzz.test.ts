@@ -7,7 +7,6 @@ import type { Command } from '../../../src/commands/table/command.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { encoded, FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
 import { invocationsOf, mutationsOf, optionsOf, prefixesOf, type Words } from '../../support/invocations.ts';
-import { IS_LEVEL_ALL } from '../../support/level.ts';
 import { seed } from '../../support/seed.ts';
 
 const words = [
@@ -113,6 +112,9 @@ const kinds = Object.keys(contents);
  */
 function makeSender(): (words: Words, kind: string, isQueued: boolean) => void {
   const node = new FakeNode(1);
+  // With new routes for each call, every client would compute the slot map again, which takes longer than its command.
+  const routes = node.routesOf(node.table);
+  node.routesOf = () => routes;
   const { dispatcher, serverContext, client: first } = fakeServer(node);
   const savedRows = new Map<string, FakeNode['rows']>();
   for (const kind of kinds) {
@@ -163,14 +165,11 @@ function faultOf(command: Command, random: Prng): string | undefined {
       if (tried.has(line)) continue;
       tried.add(line);
       // Mutations are too many to try on every key type, so they get the command's own type and a random one.
-      const isPrefix = prefixes.includes(rest);
-      const keyKinds = isPrefix
+      const keyKinds = prefixes.includes(rest)
         ? all
         : new Set([all.includes(ownKind) ? ownKind : random.pick(all), random.pick(all)]);
       for (const kind of keyKinds) {
-        // Below the level `all`, a line runs either alone or in a transaction, except for a whole command.
-        const isBoth = IS_LEVEL_ALL || (isPrefix && rest.length === whole.length);
-        for (const isQueued of isBoth ? [false, true] : [random.chance(0.5)]) {
+        for (const isQueued of [false, true]) {
           try {
             send(words, kind, isQueued);
           } catch (error) {
