@@ -53,6 +53,7 @@ export const PROMISES: Readonly<Record<string, readonly string[]>> = {
 export const ALWAYS_IN_CI: readonly string[] = [
   ...under('property', 'invalid-contexts cached-collections paxos splice topology'),
   'unit/node/*/*',
+  ...under('unit/commands', 'atomic-sort json pipeline-across-groups pipeline-blocked-clients'),
   // The conversion of old formats, and the tools of other tests.
   ...under('unit', 'migrate/* bench/* nemesis/* sim/* support/*'),
 ];
@@ -75,6 +76,7 @@ export const SLOW_IN_PROCESS: readonly string[] = [
   ...under('unit', 'client/collections embed/embed main/v8-tuning'),
   ...under('unit/commands', 'dumps fuzz load many-arguments multi-key multi-key-limits'),
   ...under('unit/commands', 'changes forbidden-data repeated-arguments script-listings'),
+  ...under('unit/commands', 'atomic-restore chunked-strings cost-of-commands sentinel'),
   ...under('unit/deploy', 'helm install monitoring'),
   ...under('unit/engine', 'crash damage memory memtable-order model worker'),
   ...under('unit/http', 'api-batch api-conditions api-keys api-problems api-values broken-input openapi'),
