@@ -227,6 +227,7 @@ export const STATUS_SCHEMA: object = objectSchema(
       sinceMs: NUMBER,
       reason: STRING,
     }),
+    hasWeakerPolicy: BOOLEAN,
     wideShare: NUMBER,
     groupsCatchingUp: INTEGER,
     migration: STRING,

@@ -197,6 +197,12 @@ function statusCommand(): Command {
       '--storage',
       'show storage statistics per node: live and dead bytes, write amplification, cache hits, stalls',
     )
+    .addOption(
+      new Option(
+        '--all',
+        'show the columns for hints, anti-entropy, tombstones and phi even if no policy needs them',
+      ).conflicts('storage'),
+    )
     .option('--watch [seconds]', `refresh repeatedly (default: every ${watchSecondsDefault} seconds)`)
     .addOption(new Option('--check', 'exit with code 2 unless the cluster is healthy').conflicts('watch'));
   return command.action(async (options: ParsedOptions) => {
@@ -212,6 +218,7 @@ function statusCommand(): Command {
       ...seedOptionsOf(options),
       json: options.json === true,
       storage: options.storage === true,
+      all: options.all === true,
       check: options.check === true,
       watchSeconds: seconds,
     });

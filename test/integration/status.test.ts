@@ -85,6 +85,8 @@ describe('dure status', () => {
       assert.match(lineOf(stdout, id), /^ +n\d +default +up \d.*alive.* yes /);
     }
     assert.ok(!stdout.includes('\x1b'), 'the output has no colours');
+    assert.doesNotMatch(stdout, /HINTS/);
+    assert.match((await status('--all')).stdout, /PHI +HINTS HELD +HINTS PENDING +LAG +REPAIR +HORIZON/);
   });
 
   it('discovers all nodes from the address of one', async () => {
@@ -124,6 +126,8 @@ describe('dure status', () => {
       await client.multi().set('cart:1', 'x').exec();
       const { stdout } = await status('--check');
       assert.match(stdout, advice);
+      assert.match(stdout, /HINTS HELD/);
+      assert.equal((await report()).nodes[0]!.status!.hasWeakerPolicy, undefined);
       assert.match(stdout.replaceAll('\n', ' '), /INCR \(id:\), SET NX \(lock:\), WATCH \(cart:\)/);
       assert.match(await client.info('replication'), /dure_unsafe_lock:count=1,prefix=lock:/);
       const metrics = await fetch(`http://127.0.0.1:${cluster.node(1).httpPort}/metrics`);

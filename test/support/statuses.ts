@@ -24,6 +24,7 @@ type Optional =
   | 'maintenanceMs'
   | 'sites'
   | 'migration'
+  | 'hasWeakerPolicy'
   | keyof LogsStatus;
 
 export type AnswerDraft = Draft<Required<Omit<StatusResponse, Optional>> & Pick<StatusResponse, Optional>>;

@@ -1,6 +1,9 @@
 /**
  * Renders the output of `dure status`: one row per node, the groups, the verdict, and each problem with its remedy.
  *
+ * The columns of Dynamo's mechanisms (hints, anti-entropy, tombstone horizons, phi) say nothing to a user of the default
+ * policy while they are normal. They appear under a weaker policy, on request, or while one of their cells is a warning.
+ *
  * On a narrow terminal the least important columns are dropped, and the last line lists them. Colour shows
  * severity, but the text always carries the same information.
  */
@@ -31,6 +34,8 @@ export interface RenderOptions {
   readonly color: boolean;
   /** Show storage statistics instead of the default columns. */
   readonly storage?: boolean;
+  /** Show the columns of Dynamo's mechanisms whatever the policies are. */
+  readonly all?: boolean;
 }
 
 type Tone = 'plain' | 'good' | 'warn' | 'bad' | 'dim' | 'bold';
@@ -46,6 +51,9 @@ interface Column {
   /** Columns with the lowest priority are dropped first. */
   readonly priority: number;
   readonly cell: (row: Row) => Cell;
+  readonly isDynamo?: boolean;
+  /** Explains the column below the table. */
+  readonly legend?: string;
 }
 
 /** The processes of a machine, or a single one. */
@@ -87,12 +95,31 @@ const clusterColumns: readonly Column[] = [
   { title: 'ZONE', right: false, priority: 10, cell: worstOf(({ zone }) => ({ text: zone, tone: 'plain' })) },
   { title: 'STATE', right: false, priority: 99, cell: worstOf(stateCell) },
   { title: 'PEER VIEW', right: false, priority: 90, cell: worstOf(({ others }) => peerViewCell(others)) },
-  { title: 'PHI', right: true, priority: 30, cell: worstOf(({ others }) => phiCell(others)) },
-  hintsColumn('HINTS HELD', 70, ({ answer }) => answer?.hints?.count),
-  hintsColumn('HINTS PENDING', 80, ({ others }) => (others.voices === 0 ? undefined : others.hints)),
-  { title: 'LAG', right: true, priority: 85, cell: worstOf(({ others }) => lagCell(others)) },
-  { title: 'REPAIR', right: false, priority: 60, cell: worstOf(repairCell) },
-  { title: 'HORIZON', right: true, priority: 40, cell: worstOf(horizonCell) },
+  { title: 'PHI', right: true, priority: 30, cell: worstOf(({ others }) => phiCell(others)), isDynamo: true },
+  {
+    ...hintsColumn('HINTS HELD', 70, ({ answer }) => answer?.hints?.count),
+    legend: 'hints this node stores for unavailable members',
+  },
+  {
+    ...hintsColumn('HINTS PENDING', 80, ({ others }) => (others.voices === 0 ? undefined : others.hints)),
+    legend: 'hints other nodes store for this node',
+  },
+  {
+    title: 'LAG',
+    right: true,
+    priority: 85,
+    cell: worstOf(({ others }) => lagCell(others)),
+    legend: 'age of the oldest write it is known to be missing',
+  },
+  { title: 'REPAIR', right: false, priority: 60, cell: worstOf(repairCell), isDynamo: true },
+  {
+    title: 'HORIZON',
+    right: true,
+    priority: 40,
+    cell: worstOf(horizonCell),
+    isDynamo: true,
+    legend: 'age of the tombstone horizon; older tombstones are collected',
+  },
   { title: 'REBUILT', right: false, priority: 75, cell: worstOf(rebuiltCell) },
   { title: 'P95', right: true, priority: 20, cell: worstOf(({ others }) => p95Cell(others)) },
   { title: 'STORAGE', right: false, priority: 50, cell: storageCell },
@@ -107,11 +134,6 @@ function leadsColumn({ groups }: ClusterView): Column {
   };
   return { title: 'LEADS', right: true, priority: 45, cell };
 }
-
-const clusterLegend =
-  'hints held: hints this node stores for unavailable members. hints pending: hints other nodes ' +
-  'store for this node. lag: age of the oldest write it is known to be missing. horizon: age of the ' +
-  'tombstone horizon; older tombstones are collected.';
 
 const storageColumns: readonly Column[] = [
   nodeColumn,
@@ -149,10 +171,10 @@ function filesColumn(
 /** Renders the full output, with a trailing newline. */
 export function renderCluster(view: ClusterView, options: RenderOptions): string {
   const machines = [...Map.groupBy(view.nodes, ({ id }) => machineOf(id)).values()];
-  const hasProcesses = machines.length < view.nodes.length;
-  const [rows, columns, legend] = options.storage
-    ? [machines.flat().map((node) => [node]), storageColumns, storageLegend]
-    : [machines, clusterColumnsOf(view, hasProcesses), clusterLegend];
+  const [rows, columns] = options.storage
+    ? [machines.flat().map((node) => [node]), storageColumns]
+    : [machines, clusterColumnsOf(view, machines, options.all === true)];
+  const legend = options.storage ? storageLegend : legendOf(columns);
   const visible = columnsFor(rows, columns, options.width);
   const paint = options.color ? painted : unpainted;
   const textWidth = Math.max(textWidthMin, Math.min(textWidthMax, options.width));
@@ -196,12 +218,21 @@ export function renderCluster(view: ClusterView, options: RenderOptions): string
   return `${lines.map((line) => line.trimEnd()).join('\n')}\n`;
 }
 
-function clusterColumnsOf(view: ClusterView, hasProcesses: boolean): readonly Column[] {
+function clusterColumnsOf(view: ClusterView, machines: readonly Row[], all: boolean): readonly Column[] {
+  const showsDynamo = all || view.nodes.some(({ answer }) => answer?.hasWeakerPolicy === true);
+  const warns = ({ cell }: Column): boolean => machines.some((row) => cell(row).tone === 'warn');
   return clusterColumns.flatMap((column) => {
-    if (column === processesColumn && !hasProcesses) return [];
+    if (column === processesColumn && machines.length === view.nodes.length) return [];
+    if (column.isDynamo && !showsDynamo && !warns(column)) return [];
     // The table of one group already names its leader.
     return column.title === 'LAG' && view.groups.length > 1 ? [leadsColumn(view), column] : column;
   });
+}
+
+function legendOf(columns: readonly Column[]): string {
+  return columns
+    .flatMap(({ title, legend }) => (legend === undefined ? [] : `${title.toLowerCase()}: ${legend}.`))
+    .join(' ');
 }
 
 type Paint = (text: string, tone: Tone) => string;
@@ -318,7 +349,7 @@ function hintsColumn(
     const sum = counts.reduce((a, b) => a + b, 0);
     return counts.length === 0 ? none : { text: formatCount(sum), tone: sum > 0 ? 'warn' : 'plain' };
   };
-  return { title, right: true, priority, cell };
+  return { title, right: true, priority, cell, isDynamo: true };
 }
 
 function lagCell({ voices, lagMs, rebuildingMs }: PeerObservations): Cell {

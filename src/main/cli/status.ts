@@ -20,6 +20,8 @@ export interface StatusOptions extends SeedOptions {
   readonly json: boolean;
   /** See `RenderOptions`. */
   readonly storage?: boolean;
+  /** See `RenderOptions`. */
+  readonly all?: boolean;
   /** Exit with code 2 unless the cluster is healthy. */
   readonly check: boolean;
   /** Refresh interval in seconds; undefined to run once. */
@@ -78,8 +80,13 @@ async function printStatus(
   if (options.json) {
     out.write(`${JSON.stringify(jsonOf(view), undefined, watched ? 0 : 2)}\n`);
   } else {
-    const { storage = false, environment } = options;
-    const text = renderCluster(view, { width: widthOf(out), color: isColored(out, environment), storage });
+    const { storage = false, all = false, environment } = options;
+    const text = renderCluster(view, {
+      width: widthOf(out),
+      color: isColored(out, environment),
+      storage,
+      all,
+    });
     const time = watched ? `${new Date().toISOString()}\n` : '';
     out.write(`${clears ? CLEAR_SCREEN : ''}${time}${text}${watched && !clears ? '\n' : ''}`);
   }
@@ -112,7 +119,7 @@ function withCommands(view: ClusterView, options: StatusOptions): ClusterView {
   return { ...view, reasons };
 }
 
-/** Returns the output of `--json`: the view, with each node's full status. */
+/** Returns the output of `--json`: the view, with each node's status. */
 function jsonOf(view: ClusterView): object {
   const { nodes, ...rest } = view;
   return {
@@ -123,7 +130,8 @@ function jsonOf(view: ClusterView): object {
       answers: answer !== undefined,
       problem,
       others,
-      status: answer ?? null,
+      // `hasWeakerPolicy` only chooses the table's columns; scripts have `dure policy list --json`.
+      status: answer === undefined ? null : { ...answer, hasWeakerPolicy: undefined },
     })),
   };
 }

@@ -559,6 +559,8 @@ export interface NodeStatus extends LogsStatus {
   readonly siblings?: SiblingsStatus;
   /** Omitted if there were none. */
   readonly unsafeUpdates?: readonly UnsafeUpdatesStatus[];
+  /** True if some keys have a policy that is not linearizable. Omitted otherwise. */
+  readonly hasWeakerPolicy?: boolean;
   /** The share of this node's recent requests that the wide leader executed. Omitted if there were none. */
   readonly wideShare?: number;
   /** See `NodeApi.groupsCatchingUp`. Omitted if there are none. */

@@ -49,7 +49,7 @@ All is well`;
     assert.deepEqual(text.match(/(?<=^n1,x)\d+/gm)?.map(Number), [7, 299, 298, 297, 296, 295, 294, 293]);
     assert.match(text, /These are 8 of 300 groups.*2 groups have no leader.*All is well/s);
     // n2 reports no groups, like a node of 0.4.0.
-    assert.match(text, /LEADS +LAG.*\n {2}n1 .* 298 +0 {2}equal.*\n {2}n2 .* - +0 {2}equal/);
+    assert.match(text, /LEADS +LAG.*\n {2}n1 .* 298 +0 {2}yes.*\n {2}n2 .* - +0 {2}yes/);
   });
 
   it('are left out if no node reports any', () => {

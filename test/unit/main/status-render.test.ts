@@ -11,8 +11,9 @@ import { Statuses } from '../../support/statuses.ts';
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
 
+/** Renders all columns. */
 function render(report: ClusterReport, width: number = Number.POSITIVE_INFINITY, color = false): string {
-  return renderCluster(clusterView(report), { width, color });
+  return renderCluster(clusterView(report), { width, color, all: true });
 }
 
 /** Returns the output without the legend, which never changes. */
@@ -26,6 +27,51 @@ function body(report: ClusterReport, width?: number): string {
 function golden(actual: string, expected: string): void {
   assert.equal(actual, expected.replace(/^\n/, ''));
 }
+
+describe('the columns of dure status', () => {
+  const textOf = (statuses: Statuses): string =>
+    renderCluster(clusterView(statuses.report()), { width: Number.POSITIVE_INFINITY, color: false });
+  const dynamoColumnsOf = (statuses: Statuses): readonly string[] =>
+    textOf(statuses).match(/PHI|HINTS \w+|REPAIR|HORIZON/g) ?? [];
+
+  it("omit Dynamo's mechanisms under the default policy, also from the legend", () => {
+    golden(
+      textOf(new Statuses()),
+      `
+Cluster shop: 3 nodes, N=3, epoch 1, Dure 0.1.0
+
+  NODE  ZONE  STATE      PEER VIEW  LAG  REBUILT    P95  STORAGE
+  n1    a     up 3h 12m  alive        0  yes      0.6ms  1.0 GiB
+  n2    b     up 3h 12m  alive        0  yes      0.6ms  1.0 GiB
+  n3    c     up 3h 12m  alive        0  yes      0.6ms  1.0 GiB
+
+All is well, and nothing is outstanding.
+
+lag: age of the oldest write it is known to be missing.
+Cluster id: 54095409540954095409540954095409
+`,
+    );
+  });
+
+  it('are all shown if one node reports a weaker policy', () => {
+    const statuses = new Statuses();
+    statuses.of('n2').hasWeakerPolicy = true;
+    assert.equal(textOf(statuses), render(new Statuses().report()));
+  });
+
+  it('include each that has a warning', () => {
+    const hinted = new Statuses();
+    hinted.hint('n1', 'n3', { count: 1, bytes: 100, oldestAgeMs: 1000 });
+    assert.deepEqual(dynamoColumnsOf(hinted), ['HINTS HELD', 'HINTS PENDING']);
+    const differing = new Statuses();
+    differing.of('n2').repair.differing = 1;
+    assert.deepEqual(dynamoColumnsOf(differing), ['REPAIR']);
+    const blocked = new Statuses();
+    blocked.down('n3', 4 * hourMs);
+    Object.assign(blocked.of('n1').horizon, { held: 200, heldBy: 'n3' });
+    assert.deepEqual(dynamoColumnsOf(blocked), ['PHI', 'HORIZON']);
+  });
+});
 
 describe('the text of dure status', () => {
   it('shows the latest backup that any node knows of', () => {

@@ -252,6 +252,17 @@ describe('dure status', () => {
     );
   });
 
+  it('shows hints on request or under a weaker policy, and prints the same JSON under any', async () => {
+    const cluster = new Statuses();
+    const node = `127.0.0.1:${(await startCluster(cluster)).ports[0]}`;
+    const json = (await runCommand({ node, json: true })).out;
+    assert.doesNotMatch((await runCommand({ node })).out, /HINTS/);
+    assert.match((await runCommand({ node, all: true })).out, /HINTS HELD/);
+    cluster.of('n1').hasWeakerPolicy = true;
+    assert.match((await runCommand({ node })).out, /HINTS HELD/);
+    assert.equal((await runCommand({ node, json: true })).out, json);
+  });
+
   it('uses colours as the terminal, NO_COLOR and FORCE_COLOR require, and respects the width', async () => {
     const { ports } = await startCluster(new Statuses());
     const node = `127.0.0.1:${ports[0]}`;
@@ -263,9 +274,9 @@ describe('dure status', () => {
     assert.equal(await isColored({ NO_COLOR: '' }, true), true);
     assert.equal(await isColored({ TERM: 'dumb' }, true), false);
     assert.equal(await isColored({ FORCE_COLOR: '1' }, false), true);
-    const { out } = await runCommand({ node, environment: { NO_COLOR: '1' } }, { isTTY: true, columns: 64 });
+    const { out } = await runCommand({ node, environment: { NO_COLOR: '1' } }, { isTTY: true, columns: 60 });
     assert.ok(
-      out.split('\n').every((line) => line.length <= 64),
+      out.split('\n').every((line) => line.length <= 60),
       out,
     );
     assert.match(out, /A wider terminal shows/);

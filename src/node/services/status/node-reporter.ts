@@ -172,6 +172,7 @@ export class NodeReporter {
       siblings: siblings.status(context),
       unsafeUpdates: unsafeUpdates.status((key) => policies.policyOf(key), context.n),
       policies: policies.status(),
+      hasWeakerPolicy: policies.linearizable !== 'all',
       logs: context.groups.report.status(),
       wideShare: this.#wideShare,
       replacement: this.#sources.replacer.status(),

@@ -63,6 +63,7 @@ export interface StatusSources extends VerdictContext {
   readonly wideShare?: number;
   readonly sites?: readonly SiteStatus[];
   readonly policies?: PoliciesStatus;
+  readonly hasWeakerPolicy?: boolean;
   readonly replacement?: ReplacementStatus | undefined;
 }
 
@@ -99,6 +100,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
     ...rebuildStatus(sources),
     ...siblingsStatus(sources),
     ...(policies === undefined ? {} : { policies }),
+    ...(sources.hasWeakerPolicy ? { hasWeakerPolicy: true } : {}),
     ...(sites.length === 0 ? {} : { sites }),
     ...backupStatus(node),
     ...changesStatus(node),

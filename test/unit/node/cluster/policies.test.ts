@@ -263,6 +263,18 @@ describe('requests under policies', () => {
     cluster.finish();
   });
 
+  test('the status says whether some keys are not linearizable', () => {
+    const cluster = new PumpedCluster();
+    const reported = () => cluster.node('n2').status().hasWeakerPolicy;
+    change(cluster, 'n1', '', strict);
+    assert.equal(reported(), undefined);
+    change(cluster, 'n1', 'a:', { ...strict, strict: false });
+    assert.equal(reported(), true);
+    change(cluster, 'n1', 'a:', undefined);
+    assert.equal(reported(), undefined);
+    cluster.finish();
+  });
+
   test('leastW is the lower W of the configured and the run-time policy of a key', () => {
     const table = new PolicyTable(
       { r: 2, w: 2, strict: false },
