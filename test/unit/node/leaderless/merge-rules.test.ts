@@ -1,5 +1,5 @@
 /**
- * One case for each row of the table in docs/coding/collections.md: commands run on both sides of a network partition,
+ * One case for each row of the table in docs/concepts/weaker-policies.md: commands run on both sides of a network partition,
  * and every node is read after it heals. Each side is the later one in turn, and collections are stored in one row or
  * in several.
  */
