@@ -36,7 +36,7 @@ Ranks requests by their gap: Dure's CPU time over that of Kvrocks, or of Valkey 
   --warm-up 10        the longest time for which a row first runs on Dure, until its CPU time stops falling
   --built             run dist/ (npm run build) instead of the sources
   --profile           print a CPU profile of Dure's nodes for each row
-  --publish           write the tables into docs/reference/benchmarks.md`;
+  --publish           write the tables into docs/reference/benchmarks.md and docs/internals/benchmarks.md`;
 
 const systemNames = ['dure', 'redis', 'kvrocks', 'etcd'] as const;
 const flags = readFlags(usage, {

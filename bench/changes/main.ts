@@ -141,6 +141,8 @@ for (const workload of workloads) {
 }
 
 const headings = ['Load', 'Feed', 'Per second', 'Server CPU, µs', 'CPU ÷ off', 'Lag p50, ms', 'Lag p99, ms'];
-const results = `${table(headings, lines, 2)}\n\n${table(['Change', 'Record, bytes'], await recordSizes(on), 1)}`;
-console.log(results);
-if (flags.publish) publish('changes', results);
+const sizes = table(['Change', 'Record, bytes'], await recordSizes(on), 1);
+console.log(`${table(headings, lines, 2)}\n\n${sizes}`);
+// The manual takes its rates and CPU times from the broad benchmark, whose means are not comparable with these medians.
+const ratiosOf = (cells: readonly string[]): string[] => cells.toSpliced(2, 2);
+if (flags.publish) publish('changes', `${table(ratiosOf(headings), lines.map(ratiosOf), 2)}\n\n${sizes}`);

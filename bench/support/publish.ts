@@ -2,11 +2,13 @@
 
 import { readFileSync, writeFileSync } from 'node:fs';
 
-const page = new URL('../../docs/reference/benchmarks.md', import.meta.url);
+const pages = ['reference', 'internals'].map(
+  (folder) => new URL(`../../docs/${folder}/benchmarks.md`, import.meta.url),
+);
 
 export function publish(name: string, table: string): void {
   const marked = new RegExp(`(?<=<!-- table: ${name} -->\\n).*?(?=<!-- end -->)`, 's');
-  const text = readFileSync(page, 'utf8');
-  if (!marked.test(text)) throw new Error(`${page.pathname} has no marked table "${name}"`);
-  writeFileSync(page, text.replace(marked, `\n${table}\n\n`));
+  const page = pages.find((each) => marked.test(readFileSync(each, 'utf8')));
+  if (page === undefined) throw new Error(`no page of benchmarks has a marked table "${name}"`);
+  writeFileSync(page, readFileSync(page, 'utf8').replace(marked, `\n${table}\n\n`));
 }
