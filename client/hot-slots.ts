@@ -1,6 +1,6 @@
 /**
  * Finds the slots that this client reads often under `PA/EL`, and does not write. Their reads go to any node, which
- * serves a hot key from a copy. See "Hot keys" in docs/operating/sizing.md.
+ * serves a hot key from a copy. See docs/concepts/weaker-policies.md#other-commands.
  */
 
 const windowMs = 200;

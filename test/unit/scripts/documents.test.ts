@@ -118,3 +118,30 @@ describe('documents', () => {
     }
   });
 });
+
+describe('the English manual without the command reference', () => {
+  const pages = documents.filter((file) => /^docs\/(?!reference\/commands\.md$).*(?<!\.ko)\.md$/.test(file));
+  const forUsers = pages.filter((file) => !file.startsWith('docs/internals/'));
+  /** Counts as `wc -w` does. */
+  const wordsOf = (names: readonly string[]): number => names.map(read).join('\n').match(/\S+/g)!.length;
+
+  test('has at most 50,000 words for users, and 85,000 with the internals', () => {
+    assert.ok(forUsers.length > 30 && forUsers.length < pages.length, `${forUsers.length} pages`);
+    assert.ok(wordsOf(forUsers) <= 50_000, `${wordsOf(forUsers)} words for users`);
+    assert.ok(wordsOf(pages) <= 85_000, `${wordsOf(pages)} words with the internals`);
+  });
+
+  test('names weaker policies in its guides only for features that need one', () => {
+    const guides = forUsers.filter((file) => /\/(?:coding|operating)\/|guarantees|tutorial/.test(file));
+    const proseOf = (file: string): string => read(file).replace(/^ *```.*?^ *```$/gms, '');
+    assert.deepEqual(
+      guides.filter((file) => /PA\/|PC\/EL|leaderless|sloppy|sibling/i.test(proseOf(file))).sort(),
+      [
+        'docs/coding/embedding.md', // local reads
+        'docs/coding/typescript-client.md', // resolvers, the near cache
+        'docs/operating/sites.md',
+        'docs/operating/sizing.md', // the settings of a measurement
+      ],
+    );
+  });
+});

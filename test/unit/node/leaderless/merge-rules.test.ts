@@ -476,7 +476,10 @@ describe('when a network partition heals', () => {
   for (const rule of ofStrings) it(titleOf(rule), () => runCases(rule, sizes.small));
 
   it('the cases are exactly the rows of the documented table', () => {
-    const document = readFileSync(new URL('../../../../docs/coding/collections.md', import.meta.url), 'utf8');
+    const document = readFileSync(
+      new URL('../../../../docs/concepts/weaker-policies.md', import.meta.url),
+      'utf8',
+    );
     const section = document.split(/^## /m).find((one) => one.startsWith('Merge rules'))!;
     assert.deepEqual(
       section
