@@ -89,6 +89,7 @@ test('a command line is refused if a part of it would have no effect', async () 
     ['dev restart n1 --nodes 5', /--nodes is an option of "dure dev"/],
     ['autoscale pod-start --id a --volume v --dry-run', /--dry-run is an option of "dure autoscale"/],
     ['dev --engine memory --storage-engine lsm', /cannot be used with/],
+    ['status --all --storage', /cannot be used with/],
     ['status --watch --check', /cannot be used with/],
     ['policy set a: PA/EL --database=', /Expected a number/],
     ['backup bucket/prefix --s3-endpoint https://s3.example.com', /needs a location such as s3:/],
