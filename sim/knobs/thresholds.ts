@@ -4,6 +4,9 @@
  *
  * The files that are imported here list them all. Most are *knobs*, as in FoundationDB: tests replace them by small values. The others
  * are part of a format, or cannot change for another reason, and name the test that crosses them.
+ *
+ * A limit beyond which the product refuses requests, or puts off work until other work ends, is no knob. With a small value,
+ * a correct product would fail the checks.
  */
 
 import { COMMAND_THRESHOLDS } from './commands.ts';
