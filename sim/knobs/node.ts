@@ -8,7 +8,7 @@ export const NODE_THRESHOLDS: Thresholds = {
   'node/runtime/step-scheduler.ts': { shortSlicesMax: [0, 1] },
   'node/runtime/throttle.ts': { busyRequestsMin: [1], routineRequestsMax: [1] },
 
-  'node/cluster/identity/identity.ts': { reservationSize: [1024] },
+  'node/cluster/identity/identity.ts': { reservationSize: 'unit/node/cluster/identity' },
   'node/cluster/peers/outgoing-frames.ts': {
     frameBytesFull: [50, 400],
     atomicFrameBytesFull: 'unit/node/cluster/links',
@@ -54,9 +54,9 @@ export const NODE_THRESHOLDS: Thresholds = {
   'node/logged/leader/leader-source.ts': { unpausedRowBytesMax: [0] },
   'node/logged/leader/receipt-budget.ts': { countedBytesMin: [1], groupBytesMaxDefault: [100, 2000] },
   'node/logged/leader/reply-budget.ts': { heldBytesMaxDefault: [1, 1000], pausedBatchesMax: [1] },
-  'node/logged/leader/moving-waits.ts': { LISTED_BYTES_MAX: [0, 40] },
+  'node/logged/leader/moving-waits.ts': { LISTED_BYTES_MAX: 'unit/commands/blocked-across-moves' },
   'node/logged/leader/staged-parts.ts': { windowRows: [1, 3], windowBytes: [1, 500] },
-  'node/logged/leader/wide/backlog.ts': { backlogBytesMax: [10_000] },
+  'node/logged/leader/wide/backlog.ts': { backlogBytesMax: 'unit/node/logged/delivery-backlog' },
   'node/logged/leader/wide/borrow-ahead.ts': { LOANS_AHEAD_MAX: [2, 8], roundsMin: [1, 2] },
   'node/logged/leader/wide/borrower.ts': { cacheBytesMax: [0, 500] },
   'node/logged/leader/wide/deliveries.ts': { deliveryBytesMax: [0, 200] },
@@ -115,9 +115,10 @@ export const NODE_THRESHOLDS: Thresholds = {
   'node/repair/anti-entropy/row-copier.ts': { entriesMax: [1, 3] },
   'node/repair/rebalancing/orphaned-rows.ts': { cleanupsMax: [1], pageEntries: [1, 3] },
   'node/repair/recovery/rebuild.ts': { COMPARISONS_MAX: [2, 4] },
-  'node/repair/recovery/row-repair.ts': { keysMax: [1], repairsMax: [1] },
+  'node/repair/recovery/row-repair.ts': { keysMax: 'unit/node/repair/row-repair-queue', repairsMax: [1] },
   'node/repair/tombstones/abandoned-series.ts': {
-    tableBytesMax: [1, 600],
+    // Series that wait for evidence keep their entries, so a small table would hold up all others.
+    tableBytesMax: 'unit/node/repair/abandoned-series',
     pageRows: [1, 3],
     filterBits: [8],
   },

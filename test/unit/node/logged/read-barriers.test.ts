@@ -26,7 +26,7 @@ function begin(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
   const at = (id: string) => new PumpedClient(cluster, id);
   const keys = Array.from({ length: 40 }, (_, index) => `key${index}`);
-  for (const id of cluster.ids) for (const key of keys) at(id).askAndWait(`SET ${key} ${key}`);
+  for (const client of cluster.ids.map(at)) for (const key of keys) client.askAndWait(`SET ${key} ${key}`);
   cluster.advance(100);
   const leader = leaderOf(cluster, 'key0')!;
   const follower = cluster.ids.find((id) => id !== leader)!;
