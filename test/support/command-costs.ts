@@ -10,8 +10,7 @@ import assert from 'node:assert/strict';
 import { OPERATIONS } from '../../sim/world/resp.ts';
 import { SortedList } from '../../src/base/sorted-list.ts';
 import { ManualStorage } from './manual-storage.ts';
-import { PumpedCluster } from './pumped-cluster.ts';
-import { PumpedClient } from './pumped-commands.ts';
+import { clusterWithClient } from './pumped-commands.ts';
 
 const hour = 3_600_000;
 const words = (text: string): string[] => text.trim().split(/\s*[,\n]\s*/);
@@ -148,8 +147,7 @@ export function costOf(action: () => void): CommandCost {
  * @param size the elements of each collection, at least 1,000. The string has 100 bytes for each
  */
 export function measureSamples<T>(size: number, measure: (action: () => void) => T): Map<string, T> {
-  const cluster = new PumpedCluster({ updates: OPERATIONS });
-  const client = new PumpedClient(cluster, 'n2');
+  const { client } = clusterWithClient('n2', { updates: OPERATIONS });
   const run = (...lines: string[]): void =>
     assert.doesNotMatch(client.askAndWait(...lines), /^-/, lines[0]!.slice(0, 100));
   fill(run, size);

@@ -6,18 +6,16 @@ import type { Group } from '../../src/node/logged/layout.ts';
 import type { Leader } from '../../src/node/logged/leader/leader.ts';
 import { type LoanKey, loanKeyOf } from '../../src/node/logged/loan-key.ts';
 import { slotOf, WIDE_SLOT } from '../../src/ring/slots.ts';
-import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
-import { PumpedClient, shown } from './pumped-commands.ts';
-import { advanceUntil } from './pumped-faults.ts';
+import type { PumpedOptions } from './pumped-cluster.ts';
+import { awaitReply, CommandCluster, type PumpedClient } from './pumped-commands.ts';
 import { replicaOf } from './pumped-logs.ts';
-import { OPERATIONS } from './scripts.ts';
 
 const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
 
 type Answer = ReturnType<PumpedClient['send']>;
 
 export interface LoanFixture {
-  readonly cluster: PumpedCluster;
+  readonly cluster: CommandCluster;
   /** The wide leader's node. */
   readonly wide: string;
   readonly wideGroup: Group;
@@ -50,12 +48,7 @@ export interface LoanFixture {
 
 /** Starts five nodes. */
 export function beginLoans(options: PumpedOptions = {}): LoanFixture {
-  const cluster = new PumpedCluster({
-    nodes: 5,
-    updates: OPERATIONS,
-    ...options,
-  });
-  cluster.advance(50, 50);
+  const cluster = new CommandCluster({ nodes: 5, ...options }).settled(50, 50);
   const { layout, lane } = cluster.node('n1').groups.environment;
   const groupOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
   const wideGroup = groupOf(WIDE_SLOT);
@@ -74,17 +67,11 @@ export function beginLoans(options: PumpedOptions = {}): LoanFixture {
   const local = names.find(
     (key) => groupOf(slotOf(key)) !== wideGroup && groupOf(slotOf(key)).members.includes(wide),
   )!;
-  const at = (id: string) => new PumpedClient(cluster, id);
+  const at = (id: string) => cluster.client(id);
   for (let count = 0; count < 8; count++) at(owner).askAndWait(`INCR ${far}`);
   cluster.advance(50);
-  const send = (id: string, ...commands: string[]) => {
-    const client = at(id);
-    return ['MULTI', ...commands, 'EXEC'].map((line) => client.send(line)).at(-1)!;
-  };
-  const wait = (answer: Answer) => {
-    advanceUntil(cluster, () => !answer.pending);
-    return shown(answer);
-  };
+  const send = (id: string, ...commands: string[]) => at(id).send('MULTI', ...commands, 'EXEC');
+  const wait = (answer: Answer) => awaitReply(cluster, answer);
   const sendBoth = (id = wide) => send(id, `INCR ${near}`, `INCR ${far}`);
   const isLent = () => replicaOf(cluster, owner, far).state.loans.size > 0;
   const leaderAt = (id: string, group: Group) => cluster.node(id).groups.members.get(group.id)!.leader!;

@@ -319,6 +319,12 @@ export class PumpedCluster extends PumpedNetwork {
     }
   }
 
+  /** Like `advance`, but returns the cluster, so that it can follow the constructor. */
+  settled(ms: number, stepMs?: number): this {
+    this.advance(ms, stepMs);
+    return this;
+  }
+
   /** Advances all clocks without a tick. */
   advanceClocks(ms: number): void {
     for (const { clock } of this.machines.values()) {

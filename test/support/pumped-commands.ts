@@ -10,8 +10,13 @@ import {
   fakeServer,
   showReply,
 } from './fake-server.ts';
-import type { PumpedCluster } from './pumped-cluster.ts';
+import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
 import { advanceUntil } from './pumped-faults.ts';
+import { leaderOf } from './pumped-logs.ts';
+import { OPERATIONS } from './scripts.ts';
+
+/** The arguments of a command, or one string that separates them by spaces. */
+type Command = string | readonly (string | Uint8Array)[];
 
 /** The requests of `NodeApi` that read or write a key. */
 const requests: ReadonlySet<PropertyKey> = new Set([
@@ -53,28 +58,91 @@ export class PumpedClient {
     this.server = serverContext;
   }
 
-  /** Sends a command, given as its arguments or as one string that separates them by spaces. */
-  send(command: string | readonly string[]): Answer {
-    return this.client.send(typeof command === 'string' ? command.split(' ') : command);
+  /** Sends commands without pumping the cluster. @returns the answer to each */
+  sendAll(commands: readonly Command[]): Answer[] {
+    return commands.map((command) =>
+      this.client.send(typeof command === 'string' ? command.split(' ') : command),
+    );
+  }
+
+  /** Like `sendAll`, but returns only the last answer. */
+  send(...commands: readonly Command[]): Answer {
+    return this.sendAll(commands).at(-1)!;
+  }
+
+  /** Like `sendAll`, but the node reads the commands as one chunk of input, and so may batch them. */
+  sendChunk(commands: readonly Command[]): Answer[] {
+    this.client.session.hasMoreInput = true;
+    const answers = this.sendAll(commands);
+    this.client.session.inputEnded();
+    return answers;
   }
 
   /** Sends commands as a pipeline and pumps the cluster. @returns the last reply, as `showReply` shows it */
-  ask(...commands: readonly (string | readonly string[])[]): string {
-    const answers = commands.map((command) => this.send(command));
+  ask(...commands: readonly Command[]): string {
+    const last = this.send(...commands);
     this.#cluster.pump();
-    return shown(answers.at(-1)!);
+    return shown(last);
   }
 
   /** Like `ask`, but lets time pass until the last command is answered. */
-  askAndWait(...commands: readonly (string | readonly string[])[]): string {
-    const last = commands.map((command) => this.send(command)).at(-1)!;
-    advanceUntil(this.#cluster, () => !last.pending);
-    return shown(last);
+  askAndWait(...commands: readonly Command[]): string {
+    return awaitReply(this.#cluster, this.send(...commands));
   }
+}
+
+/** A cluster whose nodes have the update functions of the Redis commands, unless the options name others. */
+export class CommandCluster extends PumpedCluster {
+  constructor(options: PumpedOptions = {}) {
+    super({ updates: OPERATIONS, ...options });
+  }
+
+  /** Connects a new client to a node. */
+  client(id: string): PumpedClient {
+    return new PumpedClient(this, id);
+  }
+
+  /** Connects a new client to each node. */
+  clients(): PumpedClient[] {
+    return this.ids.map((id) => this.client(id));
+  }
+}
+
+/** Starts a `CommandCluster`, and connects a client to the node `id`. */
+export function clusterWithClient(
+  id: string,
+  options?: PumpedOptions,
+): { cluster: CommandCluster; client: PumpedClient } {
+  const cluster = new CommandCluster(options);
+  return { cluster, client: cluster.client(id) };
+}
+
+/** Starts a `CommandCluster`, and sets a key to `old` through each node. `origin` and `third` do not lead the key. */
+export function clusterWithLeaderOf(
+  key: string,
+  options?: PumpedOptions,
+): { cluster: CommandCluster; leader: string; origin: string; third: string } {
+  const cluster = new CommandCluster(options);
+  for (const id of cluster.ids) cluster.client(id).askAndWait(['SET', key, 'old']);
+  cluster.advance(100);
+  const leader = leaderOf(cluster, key)!;
+  const [origin, third] = cluster.ids.filter((id) => id !== leader) as [string, string];
+  return { cluster, leader, origin, third };
 }
 
 /** The reply to a command that must have been answered. */
 export function shown({ pending, reply }: Answer): string {
   assert.equal(pending, false, 'the command was answered');
   return showReply(reply);
+}
+
+/** Lets time pass until a command is answered, and returns its reply. Fails after `msMax`, as `advanceUntil` does. */
+export function awaitReply(cluster: PumpedCluster, answer: Answer, msMax?: number): string {
+  return awaitReplies(cluster, [answer], msMax)[0]!;
+}
+
+/** Like `awaitReply`, for several commands. */
+export function awaitReplies(cluster: PumpedCluster, answers: readonly Answer[], msMax?: number): string[] {
+  advanceUntil(cluster, () => answers.every(({ pending }) => !pending), msMax);
+  return answers.map(shown);
 }

@@ -12,9 +12,9 @@ import { Loader, type LoaderOptions } from '../../src/transfer/loader.ts';
 import { type Argument, ConnectionError } from '../../src/transfer/resp-connection.ts';
 import type { LoadTarget } from '../../src/transfer/step-sender.ts';
 import { type Answer, fakeServer } from './fake-server.ts';
-import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
+import type { PumpedCluster, PumpedOptions } from './pumped-cluster.ts';
+import { CommandCluster } from './pumped-commands.ts';
 import { splitValue } from './rdb-pieces.ts';
-import { OPERATIONS } from './scripts.ts';
 
 /** The RDB types of collections that are a count followed by strings. */
 export const RDB_LIST = 1;
@@ -64,7 +64,7 @@ export class PumpedLoad {
   readonly #delayed: (readonly [node: string, args: readonly Uint8Array[]])[] = [];
 
   constructor(options: PumpedOptions = {}) {
-    this.cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
+    this.cluster = new CommandCluster(options);
   }
 
   get wall(): number {

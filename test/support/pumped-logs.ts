@@ -54,3 +54,10 @@ export function elect(cluster: PumpedCluster, id: NodeId, key: string): void {
   }
   advanceUntil(cluster, () => leaderOf(cluster, key) === id);
 }
+
+/** Returns a key whose preference list begins with these nodes, and makes the first of them its leader. */
+export function electedKey(cluster: PumpedCluster, leader: NodeId, ...followers: readonly NodeId[]): string {
+  const key = cluster.keyOf(leader, ...followers);
+  elect(cluster, leader, key);
+  return key;
+}

@@ -2,10 +2,9 @@
 
 import { siteViewsOf } from '../../src/http/client/site-view.ts';
 import { policyFromText } from '../../src/policy/policy-text.ts';
-import { PumpedCluster, type PumpedOptions } from './pumped-cluster.ts';
-import { PumpedClient } from './pumped-commands.ts';
+import type { PumpedOptions } from './pumped-cluster.ts';
+import { CommandCluster } from './pumped-commands.ts';
 import { cutBetween } from './pumped-faults.ts';
-import { OPERATIONS } from './scripts.ts';
 
 export const eu: string[] = ['n1', 'n2', 'n3'];
 export const us: string[] = ['n4', 'n5', 'n6'];
@@ -14,7 +13,7 @@ const rules = Object.entries({ 'lock:': 'PC/EC', 'job:': 'PA/EC HOME=us', 'only:
 );
 
 /** Two full sites and a witness, by default. */
-export class MultiSiteCluster extends PumpedCluster {
+export class MultiSiteCluster extends CommandCluster {
   /** The bytes that were sent between sites. */
   interSiteBytes = 0;
 
@@ -26,7 +25,6 @@ export class MultiSiteCluster extends PumpedCluster {
       sites: names,
       witness: 'w',
       partitionCount: 8,
-      updates: OPERATIONS,
       rules,
       limits,
       ...options,
@@ -41,7 +39,7 @@ export class MultiSiteCluster extends PumpedCluster {
   }
 
   ask(at: string, command: string): string {
-    return new PumpedClient(this, at).askAndWait(command).replace(/\|$/, '').replace('$-1', 'nil');
+    return this.client(at).askAndWait(command).replace(/\|$/, '').replace('$-1', 'nil');
   }
 
   outside(site: readonly string[]): string[] {
