@@ -9,11 +9,9 @@ import { ABBREVIATIONS } from '../../src/adapters/abbreviations.ts';
 import { Prng } from '../../src/base/prng.ts';
 import type { PartLimits } from '../../src/rows/parts.ts';
 import type { Answer } from '../support/fake-server.ts';
-import { PumpedCluster } from '../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../support/pumped-commands.ts';
+import { CommandCluster, shown } from '../support/pumped-commands.ts';
 import { advanceUntil, directionsOf } from '../support/pumped-faults.ts';
 import { leaderOf, replicaOf } from '../support/pumped-logs.ts';
-import { OPERATIONS } from '../support/scripts.ts';
 import { seed } from '../support/seed.ts';
 
 const runs = Number(process.env.DURE_TEST_RUNS ?? 2);
@@ -60,10 +58,10 @@ function run(runSeed: number): void {
     ...pick([{}, {}, { cachedBytesMax: 1 }]),
   };
   const nodes = pick([3, 3, 5]);
-  const cluster = new PumpedCluster({ nodes, seed: runSeed, updates: OPERATIONS, limits: { parts } });
-  const single = new PumpedCluster({ nodes: 1, updates: OPERATIONS, limits: { parts: oneRow } });
-  const model = new PumpedClient(single, 'n1');
-  const clients = cluster.ids.map((id) => new PumpedClient(cluster, id));
+  const cluster = new CommandCluster({ nodes, seed: runSeed, limits: { parts } });
+  const single = new CommandCluster({ nodes: 1, limits: { parts: oneRow } });
+  const model = single.client('n1');
+  const clients = cluster.clients();
   const history: string[] = [`${nodes} nodes, ${JSON.stringify(parts)}`];
   const versions: string[][] = [];
   const record = () => versions.push(reads.map((commands) => model.askAndWait(...commands)));
@@ -138,7 +136,6 @@ function run(runSeed: number): void {
       return write === undefined && pending.length === 0;
     });
   };
-  const send = (client: PumpedClient, commands: Commands) => commands.map((one) => client.send(one)).at(-1)!;
 
   record();
   for (let step = 0; step < steps; step++) {
@@ -146,14 +143,14 @@ function run(runSeed: number): void {
     if (choice < 35 && write === undefined) {
       const commands = below(5) === 0 ? atomic(randomWrite(), randomWrite(), randomWrite()) : [randomWrite()];
       history.push(commands.join('; '));
-      write = { expected: model.askAndWait(...commands), answer: send(pick(clients), commands) };
+      write = { expected: model.askAndWait(...commands), answer: pick(clients).send(...commands) };
       record();
     } else if (choice < 70) {
       const node = pick(cluster.ids);
       const from = versions.length - (write === undefined ? 1 : 2);
-      const client = new PumpedClient(cluster, node);
+      const client = cluster.client(node);
       for (const at of [below(reads.length), below(reads.length), below(reads.length)])
-        pending.push({ at, node, from, answer: send(client, reads[at]!) });
+        pending.push({ at, node, from, answer: client.send(...reads[at]!) });
     } else if (choice < 76) cluster.hold(...pick(directionsOf(cluster)));
     else if (choice < 78) cluster.machine(pick(cluster.ids)).storage.automatic = false;
     else if (choice < 86) cluster.advance(10);

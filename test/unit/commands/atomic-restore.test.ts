@@ -8,12 +8,11 @@ import { FILL_BYTES_MAX } from '../../../src/commands/keys/fill.ts';
 import { Collection } from '../../../src/rows/collection.ts';
 import { PART_LIMITS } from '../../../src/rows/parts.ts';
 import type { Answer } from '../../support/fake-server.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import type { PumpedCluster, PumpedOptions } from '../../support/pumped-cluster.ts';
+import { CommandCluster, PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, directionsOf } from '../../support/pumped-faults.ts';
 import { dumpOfValue, numbered, PumpedLoad, RDB_SET, rdbValue } from '../../support/pumped-loader.ts';
 import { leaderOf } from '../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
 
 const count = 11_001;
 const members = numbered(count);
@@ -32,7 +31,7 @@ class Replacement {
 
   constructor(options: PumpedOptions = {}, command = 'RESTORE') {
     const limits = { stepsPerSlice: 8, parts: { ...PART_LIMITS, unstagedPartsMax: 2 } };
-    this.cluster = new PumpedCluster({ updates: OPERATIONS, limits, ...options });
+    this.cluster = new CommandCluster({ limits, ...options });
     new PumpedClient(this.cluster, 'n1').askAndWait('SADD k a b');
     this.leader = leaderOf(this.cluster, 'k')!;
     const [origin, other] = this.cluster.ids.filter((id) => id !== this.leader);

@@ -6,12 +6,11 @@ import { STEP_ITEMS } from '../../../src/base/steps.ts';
 import { TransactionKeys } from '../../../src/commands/transactions/transaction-keys.ts';
 import { policyFromText } from '../../../src/policy/policy-text.ts';
 import { PART_LIMITS } from '../../../src/rows/parts.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import type { PumpedCluster, PumpedOptions } from '../../support/pumped-cluster.ts';
+import { clusterWithClient, PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { directionsOf } from '../../support/pumped-faults.ts';
 import { numbered } from '../../support/pumped-loader.ts';
 import { MultiSiteCluster } from '../../support/pumped-sites.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
 
 /** More than a SORT that may be divided runs as a transaction. */
 const count = 5200;
@@ -19,11 +18,6 @@ const [first, last] = ['{w}0', `{w}${count - 1}`];
 
 function rulesOf(policies: Record<string, string>): NonNullable<PumpedOptions['rules']> {
   return Object.entries(policies).map(([prefix, text]) => ({ prefix, policy: policyFromText(text, 3) }));
-}
-
-function start(options: PumpedOptions): [PumpedCluster, PumpedClient] {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
-  return [cluster, new PumpedClient(cluster, 'n2')];
 }
 
 /** Runs one iteration of each node, and delivers one frame in each direction. */
@@ -38,7 +32,7 @@ function round(cluster: PumpedCluster): void {
  * value. Returns true if the result has the same value for both.
  */
 function readsSnapshot(options: PumpedOptions): boolean {
-  const [cluster, client] = start({ limits: { stepsPerSlice: 8 }, ...options });
+  const { cluster, client } = clusterWithClient('n2', { limits: { stepsPerSlice: 8 }, ...options });
   const writer = new PumpedClient(cluster, 'n3');
   client.askAndWait(['RPUSH', 'list', ...numbered(count)]);
   let written = 0;
@@ -80,7 +74,7 @@ describe('SORT on linearizable keys', () => {
   }
 
   it('does not block its leader', ({ mock }) => {
-    const [cluster, client] = start({ limits: { stepsPerSlice: 1 } });
+    const { cluster, client } = clusterWithClient('n2', { limits: { stepsPerSlice: 1 } });
     client.askAndWait(['RPUSH', 'list', ...numbered(1000)], 'SET w0 1');
     const { mock: reads } = mock.method(TransactionKeys.prototype, 'read');
     const answer = client.send('SORT list BY w* DESC LIMIT 0 1');
@@ -95,7 +89,7 @@ describe('SORT on linearizable keys', () => {
 
   it('outlasts the request timeout while it fetches keys from other groups', () => {
     const requestTimeoutMs = 400;
-    const [cluster, client] = start({ nodes: 5, limits: { requestTimeoutMs } });
+    const { cluster, client } = clusterWithClient('n2', { nodes: 5, limits: { requestTimeoutMs } });
     const weights = numbered(count).flatMap((element) => [`w${element}`, `-${element}`]);
     client.askAndWait(['RPUSH', 'list', ...numbered(count)], ['MSET', ...weights]);
     // The leader returns its loans, and with them the rows that it has cached.
@@ -114,7 +108,7 @@ describe('SORT on linearizable keys', () => {
   });
 
   it('reads the fields of large hashes', () => {
-    const [, client] = start({ nodes: 5 });
+    const { client } = clusterWithClient('n2', { nodes: 5 });
     const padding = numbered(300).flatMap((field) => [field, 'v'.repeat(50)]);
     for (const id of numbered(5))
       client.askAndWait(['HSET', `user:${id}`, 'age', `-${id}`, ...padding], `RPUSH list ${id}`);
@@ -125,7 +119,7 @@ describe('SORT on linearizable keys', () => {
   });
 
   it('refuses too many lookups, and writes nothing', () => {
-    const [, client] = start({});
+    const { client } = clusterWithClient('n2');
     client.askAndWait(['RPUSH', 'list', ...numbered(2501)], 'SET result old');
     const gets = ' GET w*'.repeat(100);
     assert.match(
@@ -137,7 +131,9 @@ describe('SORT on linearizable keys', () => {
   });
 
   it('refuses more lookups than the leader has memory for', () => {
-    const [, client] = start({ limits: { parts: { ...PART_LIMITS, indexBytesMax: count * 1280 } } });
+    const { client } = clusterWithClient('n2', {
+      limits: { parts: { ...PART_LIMITS, indexBytesMax: count * 1280 } },
+    });
     client.askAndWait(['RPUSH', 'list', ...numbered(count)]);
     assert.equal(client.askAndWait('SORT list BY w* LIMIT 0 1'), '*1|$1|0|');
     assert.match(
@@ -149,7 +145,7 @@ describe('SORT on linearizable keys', () => {
 
   for (const nodes of [3, 5]) {
     it(`names two keys that cannot share a transaction on ${nodes} nodes, and writes nothing`, () => {
-      const [, client] = start({ nodes, rules: rulesOf({ 'cart:': 'PA/EL SIBLINGS' }) });
+      const { client } = clusterWithClient('n2', { nodes, rules: rulesOf({ 'cart:': 'PA/EL SIBLINGS' }) });
       client.askAndWait('RPUSH list 1 2', 'RPUSH cart:list 1 2', 'SET cart:1 5', 'SET result old');
       for (const [command, one, other] of [
         ['SORT list BY cart:* STORE result', 'list', 'cart:1'],

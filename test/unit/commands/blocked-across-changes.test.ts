@@ -4,15 +4,12 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { CommandCluster, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
 
 function start(nodes: number) {
-  const cluster = new PumpedCluster({ nodes, updates: OPERATIONS });
-  cluster.advance(200);
-  const [writer, worker] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
+  const cluster = new CommandCluster({ nodes }).settled(200);
+  const [writer, worker] = [cluster.client('n1'), cluster.client('n2')];
   /** Blocks the worker, and returns a function that waits for its reply. */
   const block = (line: string): (() => string) => {
     const answer = worker.send(line);
@@ -40,7 +37,7 @@ for (const nodes of [3, 5]) {
     ] as const) {
       it(`emits the events of ${wait} after a change from "${before}" to "${after}"`, () => {
         const { cluster, writer, block, setEvents } = start(nodes);
-        const listener = new PumpedClient(cluster, 'n3');
+        const listener = cluster.client('n3');
         listener.askAndWait('PSUBSCRIBE __keyevent@0__:*');
         setEvents(before);
         const reply = block(wait);

@@ -6,20 +6,10 @@ import { LISTED_BYTES_MAX } from '../../../src/node/logged/leader/moving-waits.t
 import type { Answer } from '../../support/fake-server.ts';
 import { beginLoans, type LoanFixture } from '../../support/loans.ts';
 import { MovingPartitionCluster } from '../../support/moving-partition.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { awaitReplies, CommandCluster, PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, deliverAll, freeze } from '../../support/pumped-faults.ts';
 import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
-
-function sendAll(client: PumpedClient, ...lines: readonly string[]): Answer[] {
-  return lines.map((line) => client.send(line));
-}
-
-function repliesOf(cluster: PumpedCluster, answers: readonly Answer[]): string[] {
-  advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-  return answers.map(shown);
-}
 
 interface Queue extends LoanFixture {
   /** A node that leads neither the wide group nor the group of `far`. */
@@ -46,12 +36,11 @@ function beginQueue(): Queue {
       return answer;
     },
     pushAndDelete: () =>
-      sendAll(
-        at(wide),
+      at(wide).sendAll([
         `DEL ${keys}`,
         `EVAL return(redis.call('LPUSH',KEYS[1],'x')) 3 ${keys}`,
         `DEL ${keys}`,
-      ),
+      ]),
   };
 }
 
@@ -64,8 +53,8 @@ describe('a client that is blocked on a key that is lent', () => {
       for (let round = 0; round < 2; round++) {
         const blocked = block(id);
         const startedAt = cluster.node(id).monotonic();
-        assert.deepEqual(repliesOf(cluster, pushAndDelete()), [':0|', ':1|', ':0|']);
-        assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+        assert.deepEqual(awaitReplies(cluster, pushAndDelete()), [':0|', ':1|', ':0|']);
+        assert.match(awaitReplies(cluster, [blocked])[0]!, /\|x\|$/);
         assert.ok(cluster.node(id).monotonic() - startedAt <= 50, 'no command waits for a timer');
         for (let count = 0; count < 20; count++) at(owner).askAndWait(`DEL ${far}`);
         advanceUntil(cluster, () => !isLent());
@@ -77,9 +66,9 @@ describe('a client that is blocked on a key that is lent', () => {
     const { cluster, block, at, wide, third, far, near } = beginQueue();
     block(third);
     const update = t.mock.method(cluster.node(wide), 'update');
-    const answers = sendAll(at(wide), ...Array.from({ length: 10 }, () => `EVAL return(1) 2 ${far} ${near}`));
+    const answers = at(wide).sendAll(Array.from({ length: 10 }, () => `EVAL return(1) 2 ${far} ${near}`));
     assert.equal(update.mock.callCount(), 10);
-    repliesOf(cluster, answers);
+    awaitReplies(cluster, answers);
   });
 
   for (const isDeclared of [true, false]) {
@@ -89,12 +78,12 @@ describe('a client that is blocked on a key that is lent', () => {
       cluster.hold(third, wide);
       const script = (call: string) =>
         `EVAL return(redis.call(${call})) 2 ${near} ${isDeclared ? far : local}`;
-      const answers = sendAll(at(wide), script(`'RPUSH','${far}','x','y'`), script(`'DEL','${far}'`));
+      const answers = at(wide).sendAll([script(`'RPUSH','${far}','x','y'`), script(`'DEL','${far}'`)]);
       cluster.advance(100);
       cluster.releaseAll();
-      assert.deepEqual(repliesOf(cluster, answers), [':2|', ':0|']);
+      assert.deepEqual(awaitReplies(cluster, answers), [':2|', ':0|']);
       assert.deepEqual(
-        repliesOf(cluster, blocked).map((reply) => reply.at(-2)),
+        awaitReplies(cluster, blocked).map((reply) => reply.at(-2)),
         ['y', 'x'],
       );
     });
@@ -108,13 +97,13 @@ describe('a client that is blocked on a key that is lent', () => {
     for (const id of [third, fourth]) cluster.hold(id, wide);
     at(wide).send(`DEL ${far} ${near}`);
     cluster.advance(20);
-    const answers = sendAll(at(fourth), `RPUSH ${far} x y`, `DEL ${far}`);
+    const answers = at(fourth).sendAll([`RPUSH ${far} x y`, `DEL ${far}`]);
     cluster.pump();
     deliverAll(cluster, fourth, wide);
     cluster.advance(20);
     cluster.releaseAll();
-    assert.deepEqual(repliesOf(cluster, answers), [':2|', ':0|']);
-    repliesOf(cluster, blocked);
+    assert.deepEqual(awaitReplies(cluster, answers), [':2|', ':0|']);
+    awaitReplies(cluster, blocked);
   });
 
   it('is awaited at the owner for its other key', () => {
@@ -123,11 +112,11 @@ describe('a client that is blocked on a key that is lent', () => {
     cluster.hold(third, wide);
     at(wide).send(`DEL ${far} ${near}`);
     cluster.advance(20);
-    const answers = sendAll(at(owner), `LPUSH ${beside} x`, `DEL ${beside}`);
+    const answers = at(owner).sendAll([`LPUSH ${beside} x`, `DEL ${beside}`]);
     cluster.advance(100);
     cluster.releaseAll();
-    assert.deepEqual(repliesOf(cluster, answers), [':1|', ':0|']);
-    assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+    assert.deepEqual(awaitReplies(cluster, answers), [':1|', ':0|']);
+    assert.match(awaitReplies(cluster, [blocked])[0]!, /\|x\|$/);
   });
 
   it('is awaited at the owner when the loan ends', () => {
@@ -138,11 +127,11 @@ describe('a client that is blocked on a key that is lent', () => {
     for (let count = 0; count < 100 && isLent(); count++) at(wide).askAndWait(`DEL {${far}}other`);
     cluster.hold(third, owner);
     advanceUntil(cluster, () => !isLent());
-    const answers = sendAll(at(owner), `LPUSH ${far} x`, `DEL ${far}`);
+    const answers = at(owner).sendAll([`LPUSH ${far} x`, `DEL ${far}`]);
     cluster.advance(50);
     cluster.releaseAll();
-    assert.deepEqual(repliesOf(cluster, answers), [':1|', ':0|']);
-    assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+    assert.deepEqual(awaitReplies(cluster, answers), [':1|', ':0|']);
+    assert.match(awaitReplies(cluster, [blocked])[0]!, /\|x\|$/);
   });
 
   it('delays the commands on its key by half a second if its node stalls, and no others', () => {
@@ -192,7 +181,7 @@ describe('a client that is blocked on a key that is lent', () => {
       at(wide).askAndWait(`DEL ${far} ${near}`);
       advanceUntil(cluster, () => !isLent());
       at(owner).askAndWait(`LPUSH ${far} x`);
-      assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+      assert.match(awaitReplies(cluster, [blocked])[0]!, /\|x\|$/);
     }
   });
 });
@@ -206,18 +195,17 @@ describe('a client that is blocked on a key that is handed over', () => {
     const former = leaderOf(cluster, 'q')!;
     cluster.hold(former, 'n4');
     cluster.learn(3);
-    const answers = sendAll(new PumpedClient(cluster, 'n3'), 'LPUSH q x', 'DEL q');
+    const answers = new PumpedClient(cluster, 'n3').sendAll(['LPUSH q x', 'DEL q']);
     cluster.advance(100);
     cluster.releaseAll();
-    assert.deepEqual(repliesOf(cluster, answers), [':1|', ':0|']);
-    assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+    assert.deepEqual(awaitReplies(cluster, answers), [':1|', ':0|']);
+    assert.match(awaitReplies(cluster, [blocked])[0]!, /\|x\|$/);
   });
 });
 
 describe('a client that is blocked at a leader that transfers its leadership', () => {
   it('is awaited by the successor', () => {
-    const cluster = new PumpedCluster({ nodes: 3, updates: OPERATIONS });
-    cluster.advance(200);
+    const cluster = new CommandCluster({ nodes: 3 }).settled(200);
     const former = leaderOf(cluster, 'q')!;
     const others = cluster.ids.filter((id) => id !== former);
     const blocked = others.map((id) => new PumpedClient(cluster, id).send('BRPOP q 0'));
@@ -225,16 +213,15 @@ describe('a client that is blocked at a leader that transfers its leadership', (
     for (const id of others) cluster.hold(id, others.find((other) => other !== id)!);
     cluster.node(former).drain();
     advanceUntil(cluster, () => others.includes(leaderOf(cluster, 'q')!));
-    const answers = sendAll(new PumpedClient(cluster, leaderOf(cluster, 'q')!), 'LPUSH q x y', 'DEL q');
+    const answers = new PumpedClient(cluster, leaderOf(cluster, 'q')!).sendAll(['LPUSH q x y', 'DEL q']);
     cluster.advance(50);
     cluster.releaseAll();
-    assert.deepEqual(repliesOf(cluster, answers), [':2|', ':0|']);
-    repliesOf(cluster, blocked);
+    assert.deepEqual(awaitReplies(cluster, answers), [':2|', ':0|']);
+    awaitReplies(cluster, blocked);
   });
 
   it('is not named beyond the size that a log entry may have, and is served all the same', () => {
-    const cluster = new PumpedCluster({ nodes: 3, updates: OPERATIONS });
-    cluster.advance(200);
+    const cluster = new CommandCluster({ nodes: 3 }).settled(200);
     const former = leaderOf(cluster, 'q')!;
     const other = cluster.ids.find((id) => id !== former)!;
     // With its two numbers, each key takes a 256th of the limit.
@@ -246,6 +233,6 @@ describe('a client that is blocked at a leader that transfers its leadership', (
     advanceUntil(cluster, () => logged() > 0);
     assert.equal(logged(), 256);
     assert.equal(new PumpedClient(cluster, other).askAndWait(['LPUSH', keys.at(-1)!, 'x']), ':1|');
-    assert.match(repliesOf(cluster, [blocked])[0]!, /\|x\|$/);
+    assert.match(awaitReplies(cluster, [blocked])[0]!, /\|x\|$/);
   });
 });

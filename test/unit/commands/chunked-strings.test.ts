@@ -7,16 +7,16 @@ import { Prng } from '../../../src/base/prng.ts';
 import { KIND_CHUNKED } from '../../../src/rows/names.ts';
 import type { PartLimits } from '../../../src/rows/parts.ts';
 import { KIND_STRING, rowKind } from '../../../src/rows/row.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { awaitReplies, CommandCluster, type PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
 
 const plain: PartLimits = { headBytes: 40, partBytes: 60, standbyBytes: 100 };
 const chunked: PartLimits = { ...plain, stringBytes: 50 };
 
 function begin(parts: PartLimits, options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, limits: { parts }, ...options });
-  const clients = cluster.ids.map((id) => new PumpedClient(cluster, id));
+  const cluster = new CommandCluster({ updates: OPERATIONS, limits: { parts }, ...options });
+  const clients = cluster.clients();
   const kindOf = (key: string, id = 'n1'): number | undefined => {
     cluster.advance(20);
     const row = cluster.stored(id, key);
@@ -79,9 +79,10 @@ describe('a chunked string', () => {
         const commands = drawCommands(prng);
         const at = prng.below(nodes);
         const [expected, actual] = worlds.map(({ cluster, clients }) => {
-          const answers = commands.map((command) => clients[at]!.send(command));
-          advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-          return answers.map(shown);
+          return awaitReplies(
+            cluster,
+            commands.map((command) => clients[at]!.send(command)),
+          );
         });
         assert.deepEqual(actual, expected, `round ${round}: ${JSON.stringify(commands)}`);
         const { cluster, kindOf } = worlds[1]!;

@@ -6,8 +6,7 @@ import { OPERATIONS } from '../../../sim/world/resp.ts';
 import { COMMANDS } from '../../../src/commands/metadata.ts';
 import { VALUE_FAMILIES } from '../../../src/commands/multi-key.ts';
 import { COST_SAMPLES, costOf, measureSamples } from '../../support/command-costs.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { clusterWithClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
 
 /** These read or write a whole value, or apply only to a small one. So do all JSON commands. */
@@ -49,8 +48,7 @@ describe('the cost of a command', () => {
   });
 
   it('does not grow with a list that the wide leader does not store, and that its owner has changed', () => {
-    const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS });
-    const client = new PumpedClient(cluster, 'n2');
+    const { cluster, client } = clusterWithClient('n2', { updates: OPERATIONS, nodes: 5 });
     const wideLeader = cluster.table.preferenceList(0)[0]!;
     const [queue, taken] = [cluster.keyNotAt(wideLeader), cluster.keyOf(wideLeader)];
     const move = (): string => client.askAndWait(`LMOVE ${queue} ${taken} RIGHT LEFT`);
@@ -67,8 +65,11 @@ describe('the cost of a command', () => {
 
   for (const nodes of [3, 5]) {
     it(`is spread over many iterations for BITOP of large rows, on ${nodes} nodes`, () => {
-      const cluster = new PumpedCluster({ nodes, updates: OPERATIONS, limits: { stepsPerSlice: 1 } });
-      const client = new PumpedClient(cluster, 'n2');
+      const { cluster, client } = clusterWithClient('n2', {
+        updates: OPERATIONS,
+        nodes,
+        limits: { stepsPerSlice: 1 },
+      });
       const value = new Uint8Array(1_000_000).fill(1);
       const days = Array.from({ length: 24 }, (_, day) => `day${day}`);
       for (const day of days) {
@@ -93,8 +94,7 @@ describe('the cost of a command', () => {
   }
 
   it('is one read of each source for BITOP, although their indexes must be loaded first', () => {
-    const cluster = new PumpedCluster({ updates: OPERATIONS });
-    const client = new PumpedClient(cluster, 'n2');
+    const { client } = clusterWithClient('n2', { updates: OPERATIONS });
     const days = Array.from({ length: 30 }, (_, day) => `day${day}`);
     for (const day of days) client.askAndWait(['SETRANGE', day, '0', 'v'.repeat(40_000)], 'SET other v');
     const { bytesRead } = costOf(() =>

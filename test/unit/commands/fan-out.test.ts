@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { OPERATIONS } from '../../../sim/world/resp.ts';
 import { FakeClient, fakeServer, showReply } from '../../support/fake-server.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { CommandCluster } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
 
 describe('in the mode split, transactions over many slots', () => {
@@ -13,7 +13,7 @@ describe('in the mode split, transactions over many slots', () => {
     [30, 100, 512 + 30 * 4],
   ] as const) {
     it(`${clientCount} of ${keyCount} keys have at most ${inFlightMax} requests in flight`, (test) => {
-      const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'split' });
+      const cluster = new CommandCluster({ updates: OPERATIONS, crossSlot: 'split' });
       const node = cluster.node('n1');
       let [inFlight, peak] = [0, 0];
       const update = node.update.bind(node);

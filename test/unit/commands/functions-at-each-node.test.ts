@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { PumpedClient } from '../../support/pumped-commands.ts';
 
 const library = (result: number): string =>
   `#!lua name=l\nredis.register_function('f', function() return ${result} end)`;
@@ -17,11 +17,7 @@ type Command = readonly (string | Uint8Array)[];
 function setUp(isClusterClient = true) {
   const cluster = new PumpedCluster();
   if (isClusterClient) new PumpedClient(cluster, 'n3').ask('cluster slots');
-  const at = (id: string, command: Command): string => {
-    const answer = new PumpedClient(cluster, id).client.send(command);
-    cluster.pump();
-    return shown(answer);
-  };
+  const at = (id: string, command: Command): string => new PumpedClient(cluster, id).ask(command);
   const atEach = (command: Command): string[] => cluster.ids.map((id) => at(id, command));
   return { cluster, at, atEach };
 }

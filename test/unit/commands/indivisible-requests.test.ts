@@ -4,18 +4,16 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { COMMAND_KEYS_MAX } from '../../../src/commands/execution/transaction-scope.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { CommandCluster, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
 
 const carts = { prefix: 'cart', policy: { ...POLICY_PRESETS['PA/EL'], conflicts: 'siblings' } } as const;
 const cache = { prefix: 'cart', policy: POLICY_PRESETS['PA/EC'] };
 
 function start(options: PumpedOptions) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
-  cluster.advance(50);
-  return { cluster, client: new PumpedClient(cluster, 'n1') };
+  const cluster = new CommandCluster(options).settled(50);
+  return { cluster, client: cluster.client('n1') };
 }
 
 /** Returns the reply to a command, and the number of requests that it has made. */
@@ -100,7 +98,7 @@ describe('XREAD BLOCK with $ for two streams', () => {
   it('gets both entries of a transaction or neither, whenever that commits', () => {
     for (const requests of [0, 1, 2]) {
       const { cluster, client } = start({ nodes: 3 });
-      const writer = new PumpedClient(cluster, 'n2');
+      const writer = cluster.client('n2');
       const add = (id: number) => writer.askAndWait('multi', `xadd a ${id} f v`, `xadd b ${id} f v`, 'exec');
       add(1);
       client.held = [];
@@ -128,7 +126,7 @@ describe('a command behind a transaction that visits another database', () => {
       const { cluster, client } = start({ crossSlot });
       for (const visit of ['dbsize', 'flushdb', 'keys *'])
         client.askAndWait('multi', 'select 1', visit, 'select 0', 'exec', 'incr k');
-      const other = new PumpedClient(cluster, 'n2');
+      const other = cluster.client('n2');
       const found = { 0: other.askAndWait('get k'), 1: other.askAndWait('select 1', 'get k') };
       assert.deepEqual(found, { 0: '$1|3|', 1: '$-1|' });
     });

@@ -18,15 +18,14 @@ import {
   exchangesOf,
   isExpected,
 } from '../../support/json-transcripts.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { clusterWithClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, holdAll, hop } from '../../support/pumped-faults.ts';
 import { leaderOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 function setUp(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
-  const client = new PumpedClient(cluster, 'n2');
+  const { cluster, client } = clusterWithClient('n2', options);
   const ask = (...args: readonly string[]): string => {
     const answer = client.send(args);
     advanceUntil(cluster, () => !answer.pending);
@@ -228,7 +227,7 @@ describe('a JSON command', () => {
 
   it('emits its event in the class of modules, if it wrote', () => {
     const { cluster, play } = setUp();
-    const listener = new PumpedClient(cluster, 'n1');
+    const listener = cluster.client('n1');
     listener.ask('SUBSCRIBE __keyspace@0__:k');
     const enable = (classes: string): void => {
       listener.node.setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf(classes)]]), () => {});
@@ -257,7 +256,7 @@ describe('a JSON command', () => {
     const { cluster, play } = setUp();
     cluster.advance(2000, 50);
     play('JSON.SET k $ {"n":1}');
-    const cache = new PumpedClient(cluster, 'n1');
+    const cache = cluster.client('n1');
     cache.askAndWait('HELLO 3', 'CLIENT TRACKING ON');
     cache.askAndWait('JSON.GET k $.n');
     cache.client.messages.length = 0;
@@ -299,7 +298,7 @@ it("100 clients that increment different fields of one document lose nothing in 
   const leader = leaderOf(cluster, 'k')!;
   const others = cluster.ids.filter((id) => id !== leader);
   const workers = fields.map((field, at) => {
-    const client = new PumpedClient(cluster, others[at % 2]!);
+    const client = cluster.client(others[at % 2]!);
     const send = () => client.send(`JSON.NUMINCRBY k .${field} 1`);
     return { send, answer: send(), done: 0 };
   });
@@ -322,7 +321,7 @@ it("100 clients that increment different fields of one document lose nothing in 
     isKilled = true;
   }
   assert.ok(isKilled);
-  const read = new PumpedClient(cluster, others[0]!).send('JSON.GET k');
+  const read = cluster.client(others[0]!).send('JSON.GET k');
   for (let hops = 0; hops < 100 && read.pending; hops++) hop(cluster);
   assert.equal(shown(read).split('|')[1], documentOf(rounds));
 });

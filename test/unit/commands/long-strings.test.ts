@@ -9,21 +9,16 @@ import { dumpOfString } from '../../../src/rdb/value-writer.ts';
 import { CHUNKED_BYTES_MAX } from '../../../src/rows/chunked-string.ts';
 import { isHeadKey, isRowKey } from '../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../src/rows/parts.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
-import { advanceUntil } from '../../support/pumped-faults.ts';
+import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { CommandCluster, PumpedClient } from '../../support/pumped-commands.ts';
 import { PumpedLoad, piecesOf, rdbValue } from '../../support/pumped-loader.ts';
 
 const limits = { pairBytesMax: 20_000 };
 
 function begin(options: PumpedOptions = { limits }) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
+  const cluster = new CommandCluster({ updates: OPERATIONS, ...options });
   const client = new PumpedClient(cluster, cluster.ids.at(-1)!);
-  const ask = (...args: (string | Uint8Array)[]): string => {
-    const answer = client.client.send(args);
-    advanceUntil(cluster, () => !answer.pending);
-    return shown(answer);
-  };
+  const ask = (...args: (string | Uint8Array)[]): string => client.askAndWait(args);
   return { cluster, client, ask };
 }
 

@@ -5,23 +5,21 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { type Answer, showReply } from '../../support/fake-server.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
+import { CommandCluster } from '../../support/pumped-commands.ts';
 
 const message = (channel: string, text: string, type = 'message'): string =>
   `>3|$${type.length}|${type}|$${channel.length}|${channel}|$${text.length}|${text}|`;
 
 /** A RESP3 subscriber of `c` at n1. Another subscriber at n2 makes PUBLISH wait for that node. */
 function setUp() {
-  const cluster = new PumpedCluster({ updates: OPERATIONS });
-  const [subscriber, other] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
+  const cluster = new CommandCluster();
+  const [subscriber, other] = [cluster.client('n1'), cluster.client('n2')];
   for (const client of [subscriber, other]) client.ask('hello 3', 'subscribe c');
   const written = (answers: readonly Answer[]): string =>
     answers.map(({ reply }) => (reply === undefined ? '' : showReply(reply, 3))).join('');
   /** Returns the output of a pipeline. Messages that were pushed outside a reply come first. */
   const output = (...commands: readonly (string | readonly string[])[]): string => {
-    const answers = commands.map((command) => subscriber.send(command));
+    const answers = subscriber.sendAll(commands);
     cluster.pump();
     assert.ok(answers.every(({ pending }) => !pending));
     return subscriber.client.messages.splice(0).join('') + written(answers);
@@ -91,7 +89,7 @@ describe('messages of other connections', () => {
   it('are held back by a slow command up to a limit, and keep their order', () => {
     const { cluster, subscriber } = setUp();
     for (const id of ['n2', 'n3']) cluster.hold(id, 'n1');
-    const publisher = new PumpedClient(cluster, 'n1');
+    const publisher = cluster.client('n1');
     const slow = subscriber.send('get k');
     const texts = ['a', 'b'].map((letter) => letter.repeat(600_000));
     publisher.send(['publish', 'c', texts[0]!]);

@@ -6,22 +6,22 @@ import { LocalCommands } from '../../../embed/local-commands.ts';
 import { COMMAND_KEYS_MAX, INDEPENDENT_KEYS_MAX } from '../../../src/commands/execution/transaction-scope.ts';
 import { POLICY_PRESETS } from '../../../src/policy/policy.ts';
 import { showReply } from '../../support/fake-server.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
-import { OPERATIONS, SCRIPTS } from '../../support/scripts.ts';
+import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { CommandCluster, shown } from '../../support/pumped-commands.ts';
+import { SCRIPTS } from '../../support/scripts.ts';
 
 const strict = { prefix: 's', policy: POLICY_PRESETS['PC/EC'] };
 const siblings = { prefix: 'v', policy: { ...POLICY_PRESETS['PA/EC'], conflicts: 'siblings' } } as const;
 
 /** Starts a cluster with two clients, at the followers of its group. */
 function setUp(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
+  const cluster = new CommandCluster(options);
   const [leader, second, third] = [...cluster.node('n1').groups.layout.groups.values()][0]!.candidates as [
     string,
     string,
     string,
   ];
-  const [client, other] = [new PumpedClient(cluster, second), new PumpedClient(cluster, third)];
+  const [client, other] = [cluster.client(second), cluster.client(third)];
   return { cluster, leader, second, third, client, other };
 }
 

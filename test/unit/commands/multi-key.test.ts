@@ -13,9 +13,7 @@ import { COMMANDS } from '../../../src/commands/metadata.ts';
 import type { CommandSpec } from '../../../src/commands/table/command.ts';
 import type { PolicyPreset } from '../../../src/policy/policy.ts';
 import { MULTI_KEY_SAMPLES, SCRIPTS_TO_LOAD, type States } from '../../support/multi-key-commands.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
+import { CommandCluster, PumpedClient, shown } from '../../support/pumped-commands.ts';
 
 const dumps = ['dump {t}a', 'dump {t}b', 'dump {t}c'];
 const clear = 'del {t}a {t}b {t}c';
@@ -31,16 +29,16 @@ interface Setting {
 }
 
 class AtomicityChecker {
-  readonly #cluster: PumpedCluster;
+  readonly #cluster: CommandCluster;
   readonly #setting: Setting;
   readonly #client: PumpedClient;
   readonly #other: PumpedClient;
 
   constructor(setting: Setting, dispatcherClass?: typeof Dispatcher) {
     this.#setting = setting;
-    this.#cluster = new PumpedCluster({ policy: setting.policy, updates: OPERATIONS });
+    this.#cluster = new CommandCluster({ policy: setting.policy });
     this.#client = new PumpedClient(this.#cluster, 'n1', dispatcherClass);
-    this.#other = new PumpedClient(this.#cluster, 'n2');
+    this.#other = this.#cluster.client('n2');
     const load = SCRIPTS_TO_LOAD.map((words) => words.map((word) => this.#named(word)));
     for (const client of [this.#client, this.#other]) client.ask(...load, `select ${setting.database ?? 0}`);
   }

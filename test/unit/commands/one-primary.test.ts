@@ -10,11 +10,11 @@ import { LOG_SILENT } from '../../../src/ports/log.ts';
 import { SERVER_LIMITS_DEFAULT } from '../../../src/server/limits.ts';
 import { ProcessContext } from '../../../src/server/process-context.ts';
 import { RespServer } from '../../../src/server/resp-server.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import type { PumpedCluster } from '../../support/pumped-cluster.ts';
+import { CommandCluster, PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
 import { leaderOf } from '../../support/pumped-logs.ts';
-import { OPERATIONS, SCRIPTS } from '../../support/scripts.ts';
+import { SCRIPTS } from '../../support/scripts.ts';
 
 const host = '127.0.0.1';
 /** The Redis port that the first node advertises. */
@@ -22,7 +22,7 @@ const firstPort = 6371;
 const keys = Array.from({ length: 40 }, (_, at) => `key:${at}`).sort();
 
 function start(nodes: number): PumpedCluster {
-  const cluster = new PumpedCluster({ nodes, updates: OPERATIONS, hasRespPorts: true });
+  const cluster = new CommandCluster({ nodes, hasRespPorts: true });
   new PumpedClient(cluster, 'n1').askAndWait(...keys.map((key) => `SET ${key} v`));
   cluster.advance(3000, 50);
   return cluster;

@@ -5,14 +5,14 @@ import { test } from 'node:test';
 import { OPERATIONS } from '../../../sim/world/resp.ts';
 import { KIND_CHUNKED } from '../../../src/rows/names.ts';
 import { rowKind } from '../../../src/rows/row.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { CommandCluster, PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
 import { leaderOf } from '../../support/pumped-logs.ts';
 
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
-  const [first, second, third] = cluster.ids.map((id) => new PumpedClient(cluster, id));
+  const cluster = new CommandCluster({ updates: OPERATIONS, ...options });
+  const [first, second, third] = cluster.clients();
   return { cluster, first: first!, second: second!, third: third! };
 }
 
@@ -26,7 +26,7 @@ for (const store of ['SET k', 'JSON.SET k $']) {
     const { cluster, first } = begin();
     first.askAndWait(`${store} {"a":0,"b":0,"c":0}`);
     const answers = Array.from({ length: 30 }, (_, at) =>
-      new PumpedClient(cluster, cluster.ids[at % 3]!).send(`DURE.TRANSACT ${increment('abc'[at % 3]!)}`),
+      cluster.client(cluster.ids[at % 3]!).send(`DURE.TRANSACT ${increment('abc'[at % 3]!)}`),
     );
     advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
     assert.ok(answers.map(shown).every(isApplied));

@@ -7,44 +7,35 @@ import { ERROR_SCRIPT_KILLED } from '../../../src/ports/scripts.ts';
 import { slotOf, WIDE_KEY } from '../../../src/ring/slots.ts';
 import { makeRowKey } from '../../../src/rows/key.ts';
 import type { Answer } from '../../support/fake-server.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { CommandCluster, type PumpedClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, deliverAll, directionsOf, holdAll } from '../../support/pumped-faults.ts';
 import { leaderOf } from '../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
 
 type Line = string | readonly string[];
 
 /** Starts five nodes. `keys` has one key of each group. */
 function start(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, ...options });
+  const cluster = new CommandCluster({ nodes: 5, ...options });
   const names = Array.from({ length: 100 }, (_, at) => `k${at}`);
   const groups = Map.groupBy(names, (key) => cluster.node('n1').groupOf(key, {}));
   const keys = [...groups.values()].map(([key]) => key!);
-  const client = new PumpedClient(cluster, 'n1');
+  const client = cluster.client('n1');
   for (const key of keys) client.askAndWait(`set ${key} 0`);
   return { cluster, client, keys };
 }
 
-/** Sends the commands as one chunk of input. */
-function pipeline(client: PumpedClient, lines: readonly Line[]): Answer[] {
-  client.client.session.hasMoreInput = true;
-  const answers = lines.map((line) => client.send(line));
-  client.client.session.inputEnded();
-  return answers;
-}
-
 const areAnswered = (answers: readonly Answer[]): boolean => answers.every(({ pending }) => !pending);
 
-function repliesOf(cluster: PumpedCluster, answers: readonly Answer[]): string[] {
+function repliesOf(cluster: CommandCluster, answers: readonly Answer[]): string[] {
   advanceUntil(cluster, () => areAnswered(answers), 30_000);
   return answers.map(shown);
 }
 
 /** Returns the numbers of requests that a pipeline makes in each of its round trips. */
-function requestsOf(cluster: PumpedCluster, client: PumpedClient, lines: readonly Line[]): number[] {
+function requestsOf(cluster: CommandCluster, client: PumpedClient, lines: readonly Line[]): number[] {
   client.held = [];
-  const answers = pipeline(client, lines);
+  const answers = client.sendChunk(lines);
   const counts: number[] = [];
   for (let rounds = 0; !areAnswered(answers) && rounds < 1000; rounds++) {
     if (client.held.length > 0) counts.push(client.held.length);
@@ -63,7 +54,7 @@ function requestsOf(cluster: PumpedCluster, client: PumpedClient, lines: readonl
 function reorderedReads(options: PumpedOptions, keyCount: number, seed: number): number {
   const { cluster, client, keys: all } = start(options);
   const keys = [...all, ...all.map((key) => `{${key}}2`)].slice(0, keyCount);
-  const readers = cluster.ids.slice(1).map((id) => new PumpedClient(cluster, id));
+  const readers = cluster.ids.slice(1).map((id) => cluster.client(id));
   const prng = new Prng(seed);
   const directions = directionsOf(cluster);
   const reads: Answer[][] = [];
@@ -74,17 +65,11 @@ function reorderedReads(options: PumpedOptions, keyCount: number, seed: number):
     assert.ok(step < 100_000, 'the writer proceeds');
     if (areAnswered(writes)) {
       value++;
-      writes = pipeline(
-        client,
-        keys.map((key) => `set ${key} ${value}`),
-      );
+      writes = client.sendChunk(keys.map((key) => `set ${key} ${value}`));
     }
     for (const [at, reader] of readers.entries()) {
       if (!areAnswered(latest[at]!)) continue;
-      latest[at] = pipeline(
-        reader,
-        keys.toReversed().map((key) => `get ${key}`),
-      );
+      latest[at] = reader.sendChunk(keys.toReversed().map((key) => `get ${key}`));
       reads.push(latest[at]);
     }
     deliverAll(cluster, ...directions[prng.u32() % directions.length]!);
@@ -120,13 +105,7 @@ describe('a pipeline across groups', () => {
   it('counts each command of a batch as an operation, by which the cluster scales', () => {
     const { cluster, client, keys } = start();
     const before = cluster.node('n1').stats().updates;
-    repliesOf(
-      cluster,
-      pipeline(
-        client,
-        [...keys, ...keys].map((key) => `get ${key}`),
-      ),
-    );
+    repliesOf(cluster, client.sendChunk([...keys, ...keys].map((key) => `get ${key}`)));
     assert.equal(cluster.node('n1').stats().updates - before, 2 * keys.length);
   });
 
@@ -140,7 +119,7 @@ describe('a pipeline across groups', () => {
     const { cluster, client, keys } = start();
     const [a, b, c, d] = keys;
     const lines = [`incr ${a}`, `lpush ${b} x`, `set ${c} 1 ex 0`, `incr ${d}`, `get ${a}`, `del ${b}`];
-    const answers = pipeline(client, [...lines, ...keys.map((key) => `get ${key}`)]);
+    const answers = client.sendChunk([...lines, ...keys.map((key) => `get ${key}`)]);
     const codes = repliesOf(cluster, answers.slice(0, lines.length)).map((reply) => reply.split(' ')[0]);
     assert.deepEqual(codes, [':1|', '-WRONGTYPE', '-ERR', ':1|', '$1|1|', ':1|']);
   });
@@ -150,7 +129,7 @@ describe('a pipeline across groups', () => {
     const all = (reply: string) => keys.map(() => reply);
     client.askAndWait('acl setuser reader on >secret ~k* +@all', 'auth reader secret');
     const lines = [...keys, ...keys, 'other', ...keys].map((key) => `incr ${key}`);
-    const codes = repliesOf(cluster, pipeline(client, lines)).map((reply) => reply.split(' ')[0]);
+    const codes = repliesOf(cluster, client.sendChunk(lines)).map((reply) => reply.split(' ')[0]);
     assert.deepEqual(codes, [...all(':1|'), ...all(':2|'), '-NOPERM', ...all(':3|')]);
   });
 
@@ -162,13 +141,7 @@ describe('a pipeline across groups', () => {
     assert.ok(keys.some(isServed) && !keys.every(isServed));
     for (const id of down) cluster.kill(id);
     cluster.advance(10_000, 50);
-    const replies = repliesOf(
-      cluster,
-      pipeline(
-        client,
-        [...keys, ...keys].map((key) => `incr ${key}`),
-      ),
-    );
+    const replies = repliesOf(cluster, client.sendChunk([...keys, ...keys].map((key) => `incr ${key}`)));
     const expected = [1, 2].flatMap((n) => keys.map((key) => (isServed(key) ? `:${n}|` : '-TRYAGAIN')));
     assert.deepEqual(
       replies.map((reply) => reply.split(' ')[0]),
@@ -180,7 +153,7 @@ describe('a pipeline across groups', () => {
     const { cluster, client, keys } = start();
     for (const key of keys) client.askAndWait(['set', key, 'v'.repeat(4_000_000)]);
     const lines = [...[...keys, ...keys].map((key) => `get ${key}`), ...keys.map((key) => `del ${key}`)];
-    const answers = pipeline(client, lines);
+    const answers = client.sendChunk(lines);
     advanceUntil(cluster, () => areAnswered(answers), 30_000);
     const sizes = answers.map(({ reply }) => (reply instanceof Uint8Array ? reply.length : reply));
     assert.deepEqual(sizes, [...[...keys, ...keys].map(() => 4_000_000), ...keys.map(() => 1)]);
@@ -204,20 +177,17 @@ describe('a pipeline across groups', () => {
     const { cluster, client, keys } = start();
     for (const key of keys) client.askAndWait(['set', key, 'v'.repeat(1_000_000)]);
     Object.assign(client.client.session.link, { whenWritable: () => {} });
-    const answers = pipeline(
-      client,
-      [...keys, ...keys].map((key) => `get ${key}`),
-    );
+    const answers = client.sendChunk([...keys, ...keys].map((key) => `get ${key}`));
     cluster.advance(1000, 20);
     assert.ok(answers.filter(({ pending }) => !pending).length <= 2);
   });
 
   it('lets a blocked client take an element before its own next command', () => {
     const { cluster, client, keys } = start();
-    const waiting = new PumpedClient(cluster, 'n2').send('blpop q 0');
+    const waiting = cluster.client('n2').send('blpop q 0');
     cluster.advance(200);
     const lines = [...[...keys, ...keys].map((key) => `incr ${key}`), 'rpush q x', 'lpop q'];
-    assert.deepEqual(repliesOf(cluster, [pipeline(client, lines).at(-1)!, waiting]), [
+    assert.deepEqual(repliesOf(cluster, [client.sendChunk(lines).at(-1)!, waiting]), [
       '$-1|',
       '*2|$1|q|$1|x|',
     ]);
@@ -230,7 +200,7 @@ describe('a pipeline across groups', () => {
       done(ERROR_SCRIPT_KILLED, null, undefined),
     );
     const lines = [...[...keys, ...keys].map((key) => `incr ${key}`), ['eval', 'return 1', '1', 'other']];
-    const replies = repliesOf(cluster, pipeline(client, lines));
+    const replies = repliesOf(cluster, client.sendChunk(lines));
     assert.match(replies.pop()!, /killed by user/);
     assert.deepEqual(
       replies,
@@ -240,10 +210,10 @@ describe('a pipeline across groups', () => {
 
   it('publishes a message only after its earlier reads', () => {
     const { cluster, client } = start();
-    const subscriber = new PumpedClient(cluster, 'n2');
+    const subscriber = cluster.client('n2');
     subscriber.askAndWait('hello 3', 'subscribe c');
     client.held = [];
-    const answers = pipeline(client, [`get ${cluster.keyNotAt('n1')}`, 'publish c taken']);
+    const answers = client.sendChunk([`get ${cluster.keyNotAt('n1')}`, 'publish c taken']);
     cluster.advance(50);
     const early = subscriber.client.messages.length;
     for (const request of client.held.splice(0)) request();
@@ -268,11 +238,11 @@ describe('a pipeline across groups', () => {
     const { cluster, keys } = start();
     cluster.kill('n5');
     cluster.advance(10_000, 50);
-    for (const key of keys) new PumpedClient(cluster, 'n1').askAndWait(`incr ${key}`);
+    for (const key of keys) cluster.client('n1').askAndWait(`incr ${key}`);
     cluster.advance(3000, 50);
     const byLeader = Map.groupBy(keys, (key) => leaderOf(cluster, key)!);
     const [leader, led] = [...byLeader].find(([, own]) => own.length > 1)!;
-    const client = new PumpedClient(cluster, leader);
+    const client = cluster.client(leader);
     client.askAndWait('cluster slots');
     assert.deepEqual(
       requestsOf(

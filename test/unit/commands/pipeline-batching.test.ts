@@ -2,17 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
+import { clusterWithClient, shown } from '../../support/pumped-commands.ts';
 
 /** Sends the commands as one chunk of input, and returns their replies. */
 function pipeline(...lines: string[]): string[] {
-  const cluster = new PumpedCluster({ policy: 'PA/EL', updates: OPERATIONS });
-  const client = new PumpedClient(cluster, 'n1');
-  client.client.session.hasMoreInput = true;
-  const answers = lines.map((line) => client.send(line));
-  client.client.session.inputEnded();
+  const { cluster, client } = clusterWithClient('n1', { policy: 'PA/EL' });
+  const answers = client.sendChunk(lines);
   cluster.pump();
   return answers.map((answer) => shown(answer).slice(0, -1));
 }

@@ -3,11 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { isAwaited } from '../../../src/commands/blocking/awaited-keys.ts';
-import type { Answer } from '../../support/fake-server.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { awaitReplies, awaitReply, CommandCluster, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
 
 /** Arguments are separated by spaces. `@` stands for a suffix that makes the keys of each run distinct. */
 interface Case {
@@ -48,16 +45,8 @@ const cases: readonly Case[] = [
 const others = Array.from({ length: 30 }, (_, at) => `SET k${at} v`);
 
 function start(nodes: number) {
-  const cluster = new PumpedCluster({ nodes, updates: OPERATIONS });
-  cluster.advance(200);
-  return { cluster, producer: new PumpedClient(cluster, 'n1') };
-}
-
-function pipeline(client: PumpedClient, lines: readonly string[]): Answer[] {
-  client.client.session.hasMoreInput = true;
-  const answers = lines.map((line) => client.send(line));
-  client.client.session.inputEnded();
-  return answers;
+  const cluster = new CommandCluster({ nodes }).settled(200);
+  return { cluster, producer: cluster.client('n1') };
 }
 
 for (const nodes of [3, 5]) {
@@ -69,18 +58,17 @@ for (const nodes of [3, 5]) {
         for (let run = 0; run < 6; run++) {
           const named = (line: string): string => line.replaceAll('@', String(run));
           if (given !== undefined) producer.askAndWait(named(given));
-          const blocked = new PumpedClient(cluster, cluster.ids[run % nodes]!).send(named(wait));
+          const blocked = cluster.client(cluster.ids[run % nodes]!).send(named(wait));
           cluster.advance(100);
           const before = run % 3 === 1 ? others : [];
-          const answers = pipeline(producer, [
+          const answers = producer.sendChunk([
             ...before,
             ...lines.map(named),
             ...(run % 3 === 2 ? [] : others),
           ]);
           advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
           assert.equal(shown(answers[before.length + lines.length - 1]!), last, `run ${run}`);
-          advanceUntil(cluster, () => !blocked.pending);
-          assert.match(shown(blocked), /job/, `run ${run}`);
+          assert.match(awaitReply(cluster, blocked), /job/, `run ${run}`);
         }
       });
     }
@@ -90,22 +78,20 @@ for (const nodes of [3, 5]) {
 describe('a pipeline across groups', () => {
   it('does not pass a BLMOVE whose destination its leader must first load', () => {
     const { cluster, producer } = start(5);
-    const blocked = new PumpedClient(cluster, 'n2').send('BLMOVE q0 w0 LEFT LEFT 0');
+    const blocked = cluster.client('n2').send('BLMOVE q0 w0 LEFT LEFT 0');
     cluster.advance(100);
     producer.askAndWait(['RPUSH', 'w0', ...Array.from({ length: 2000 }, () => 'v'.repeat(200))]);
     assert.equal(producer.askAndWait('RPUSH q0 job', 'DEL q0'), ':0|');
-    advanceUntil(cluster, () => !blocked.pending);
-    assert.equal(shown(blocked), '$3|job|');
+    assert.equal(awaitReply(cluster, blocked), '$3|job|');
   });
 
   it('serves a client between two scripts that do not declare its key', () => {
     const { cluster, producer } = start(5);
-    const blocked = new PumpedClient(cluster, 'n2').send('BRPOP {a}q 0');
+    const blocked = cluster.client('n2').send('BRPOP {a}q 0');
     cluster.advance(100);
     const scripts = [script("'LPUSH','{a}q','job'", 'a'), script("'DEL','{a}q'", 'a')];
-    const answers = pipeline(producer, [...scripts, ...others]);
-    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-    assert.deepEqual(answers.map(shown), [':1|', ':0|', ...others.map(() => '+OK|')]);
+    const answers = producer.sendChunk([...scripts, ...others]);
+    assert.deepEqual(awaitReplies(cluster, answers), [':1|', ':0|', ...others.map(() => '+OK|')]);
     assert.match(shown(blocked), /job/);
   });
 
@@ -119,14 +105,14 @@ describe('a pipeline across groups', () => {
     const update = t.mock.method(cluster.node('n1'), 'update');
     const requestCount = (): number => {
       update.mock.resetCalls();
-      const answers = pipeline(producer, lines.flat());
+      const answers = producer.sendChunk(lines.flat());
       advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
       return update.mock.callCount();
     };
-    new PumpedClient(cluster, 'n3').send('BRPOP elsewhere 0');
+    cluster.client('n3').send('BRPOP elsewhere 0');
     cluster.advance(100);
     assert.equal(requestCount(), 1);
-    const worker = new PumpedClient(cluster, 'n2');
+    const worker = cluster.client('n2');
     worker.send('BRPOP q0 0');
     cluster.advance(100);
     assert.equal(requestCount(), 4, 'only the commands on the awaited key run alone');

@@ -4,40 +4,26 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
 import { type Answer, fakeServer } from '../../support/fake-server.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { CommandCluster, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween, deliverAll, deliverOne } from '../../support/pumped-faults.ts';
 import { elect } from '../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
 
-type Line = string | readonly string[];
-
-function start(options: PumpedOptions = {}): PumpedCluster {
-  const cluster = new PumpedCluster({
-    updates: OPERATIONS,
-    ...options,
-  });
-  assert.equal(new PumpedClient(cluster, 'n1').askAndWait('set warm 1'), '+OK|');
+function start(options: PumpedOptions = {}): CommandCluster {
+  const cluster = new CommandCluster(options);
+  assert.equal(cluster.client('n1').askAndWait('set warm 1'), '+OK|');
   return cluster;
-}
-
-/** Sends the commands as one chunk of input. */
-function pipeline(client: PumpedClient, lines: readonly Line[]): Answer[] {
-  client.client.session.hasMoreInput = true;
-  const answers = lines.map((line) => client.send(line));
-  client.client.session.inputEnded();
-  return answers;
 }
 
 const areAnswered = (answers: readonly Answer[]): boolean => answers.every(({ pending }) => !pending);
 
-function repliesOf(cluster: PumpedCluster, answers: readonly Answer[]): string[] {
+function repliesOf(cluster: CommandCluster, answers: readonly Answer[]): string[] {
   advanceUntil(cluster, () => areAnswered(answers), 30_000);
   return answers.map(shown);
 }
 
 /** Delivers one frame, or lets time pass if there is none. */
-function step(cluster: PumpedCluster): void {
+function step(cluster: CommandCluster): void {
   cluster.endIterations();
   if (!deliverOne(cluster)) cluster.advance(5);
 }
@@ -49,9 +35,7 @@ describe('a pipeline within a group', () => {
     it(`shows another connection only prefixes of its writes, if ${killed ?? 'no node'} dies`, () => {
       for (const killedAt of killed === undefined ? [0] : [0, 1, 2, 3, 5, 8]) {
         const cluster = start();
-        const [writer, observer] = cluster.ids
-          .filter((id) => id !== killed)
-          .map((id) => new PumpedClient(cluster, id));
+        const [writer, observer] = cluster.ids.filter((id) => id !== killed).map((id) => cluster.client(id));
         // Only the observer's node knows the script, so the writer's must look it up.
         const source = "return redis.call('incr', KEYS[1])";
         observer!.askAndWait(['eval', source, '1', 'other']);
@@ -70,13 +54,13 @@ describe('a pipeline within a group', () => {
           'hset k8 a a',
           'set k9 a',
         ];
-        const answers = pipeline(writer!, writes);
+        const answers = writer!.sendChunk(writes);
         const snapshots: Answer[] = [];
         for (let steps = 0; !areAnswered(answers); steps++) {
           if (steps === killedAt && killed !== undefined) cluster.kill(killed);
           if (areAnswered(snapshots))
             snapshots.push(
-              pipeline(observer!, ['multi', ...range(10).map((at) => `exists k${at}`), 'exec']).at(-1)!,
+              observer!.sendChunk(['multi', ...range(10).map((at) => `exists k${at}`), 'exec']).at(-1)!,
             );
           step(cluster);
         }
@@ -101,10 +85,10 @@ describe('a pipeline within a group', () => {
     it(`does not let later commands overtake the read of a large ${name}`, () => {
       const cluster = start();
       for (const id of cluster.ids) {
-        const [reader, writer] = [new PumpedClient(cluster, id), new PumpedClient(cluster, 'n1')];
+        const [reader, writer] = [cluster.client(id), cluster.client('n1')];
         writer.askAndWait(fill, 'set small 0');
         reader.held = [];
-        const answers = pipeline(reader, ['get warm', read, 'get small', 'set small 2']);
+        const answers = reader.sendChunk(['get warm', read, 'get small', 'set small 2']);
         for (const request of reader.held.splice(0)) request();
         cluster.advance(50);
         // This comes between the first request of each read and any second one.
@@ -122,7 +106,7 @@ describe('a pipeline within a group', () => {
     function begin() {
       const cluster = start();
       elect(cluster, 'n1', '{t}big');
-      const [writer, client] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
+      const [writer, client] = [cluster.client('n1'), cluster.client('n2')];
       writer.askAndWait('setrange {t}big 19999 x');
       cluster.advance(50);
       return { cluster, writer, client };
@@ -134,7 +118,7 @@ describe('a pipeline within a group', () => {
         const { cluster, client } = begin();
         const expected = client.askAndWait(`${read} {t}big`);
         const script = ['eval', "return redis.call('del', KEYS[1] .. 'big')", '1', '{t}'];
-        const [reply] = repliesOf(cluster, pipeline(client, [`${read} {t}big`, script]));
+        const [reply] = repliesOf(cluster, client.sendChunk([`${read} {t}big`, script]));
         assert.ok(reply === expected, reply!.slice(0, 40));
       });
     }
@@ -143,7 +127,7 @@ describe('a pipeline within a group', () => {
       it(`a read behind ${read} does not go back in time`, () => {
         const { cluster, writer, client } = begin();
         cluster.hold('n2', 'n1');
-        const answers = pipeline(client, [`${read} {t}big`, 'exists {t}big', 'incr {t}n']);
+        const answers = client.sendChunk([`${read} {t}big`, 'exists {t}big', 'incr {t}n']);
         // The key is deleted between the first requests of both reads and the second of the first.
         deliverAll(cluster, 'n2', 'n1');
         cluster.pump();
@@ -163,12 +147,9 @@ describe('a pipeline within a group', () => {
   ] as const) {
     it(`runs 20 times ${lines.join('; ')} in ${roundTripsMax} round trips`, () => {
       const cluster = start();
-      const client = new PumpedClient(cluster, 'n2');
+      const client = cluster.client('n2');
       client.held = [];
-      const answers = pipeline(
-        client,
-        range(20).flatMap(() => lines),
-      );
+      const answers = client.sendChunk(range(20).flatMap(() => lines));
       for (const _ of range(roundTripsMax)) {
         for (const request of client.held.splice(0)) request();
         cluster.advance(20);
@@ -181,7 +162,7 @@ describe('a pipeline within a group', () => {
     const cluster = start({ nodes: 5, policy: 'PA/EC' });
     for (const id of ['n4', 'n5']) cutBetween(cluster, id, 'n1', 'n2', 'n3');
     cluster.advance(3000);
-    const client = new PumpedClient(cluster, 'n4');
+    const client = cluster.client('n4');
     for (const key of range(10)) {
       const lines = [
         `set ${key} 1`,
@@ -192,7 +173,7 @@ describe('a pipeline within a group', () => {
         `del ${key}`,
         `get ${key}`,
       ];
-      assert.equal(repliesOf(cluster, pipeline(client, lines)).join(''), '+OK|:2|+OK|:6|$1|6|:1|$-1|');
+      assert.equal(repliesOf(cluster, client.sendChunk(lines)).join(''), '+OK|:2|+OK|:6|$1|6|:1|$-1|');
     }
   });
 
@@ -205,7 +186,7 @@ describe('a pipeline within a group', () => {
       `mget a k${at}`,
       'del a',
     ]);
-    const replies = repliesOf(cluster, pipeline(new PumpedClient(cluster, 'n2'), lines));
+    const replies = repliesOf(cluster, cluster.client('n2').sendChunk(lines));
     assert.equal(replies.join(''), '+OK|+OK|:2|*2|$1|1|$1|2|:1|'.repeat(20));
   });
 

@@ -14,9 +14,8 @@ import { rowKeyUserKey } from '../../../src/rows/key.ts';
 import type { SnapshotKey } from '../../../src/rows/snapshot-key.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { fakeServer } from '../../support/fake-server.ts';
-import { PumpedCluster, type PumpedOptions } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
+import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import { CommandCluster, type PumpedClient, shown } from '../../support/pumped-commands.ts';
 
 type Words = string | readonly string[];
 
@@ -34,11 +33,11 @@ function once(attempt: 'FIRST' | 'RETRY', command: Words, id = 'a', time = start
 
 /** A cluster, and clients of the three replicas of `{t}`, the leader first. */
 function setUp(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
+  const cluster = new CommandCluster(options);
   const replicas = cluster.table.preferenceList(slotOf('{t}'));
   const groups = [...cluster.node('n1').groups.layout.groups.values()];
   const ids = groups.find(({ members }) => members.every((id) => replicas.includes(id)))!.candidates;
-  const [leader, second, third] = ids.map((id) => new PumpedClient(cluster, id));
+  const [leader, second, third] = ids.map((id) => cluster.client(id));
   /** Advances the clock until the command has a reply. */
   const ask = (client: PumpedClient, command: Words): string => {
     const answer = client.send(command);
@@ -49,7 +48,7 @@ function setUp(options: PumpedOptions = {}) {
   return { cluster, ids, ask, leader: leader!, second: second!, third: third! };
 }
 
-function idempotencyRecordsOf(cluster: PumpedCluster, id: string): string[] {
+function idempotencyRecordsOf(cluster: CommandCluster, id: string): string[] {
   return [...cluster.machine(id).storage.entries.keys()].filter((key) => isInternalKey(key, 2));
 }
 
@@ -82,7 +81,7 @@ describe('a request id', () => {
       const tagged = (words: Words, at: number): string[] =>
         (typeof words === 'string' ? words.split(' ') : words).map((word) => word.replace('{t}', tags[at]!));
       for (const at of cases.keys()) for (const command of fill) ask(second, tagged(command, at));
-      const clients = cases.map(() => new PumpedClient(cluster, ids[1]!));
+      const clients = cases.map(() => cluster.client(ids[1]!));
       const firsts = cases.map(([command], at) => clients[at]!.send(once('FIRST', tagged(command, at))));
       cluster.hold(ids[0]!, ids[1]!);
       cluster.advance(100, 50);

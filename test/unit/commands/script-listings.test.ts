@@ -3,10 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { WIDE_SLOT } from '../../../src/ring/slots.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { awaitReply, clusterWithClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil } from '../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
 
 const clearByKeys =
   "local all = redis.call('KEYS', ARGV[1]) for i = 1, #all do redis.call('DEL', all[i]) end return #all";
@@ -19,8 +17,7 @@ until at == '0'
 return n`;
 
 function setUp(database = 0, count = 20) {
-  const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS });
-  const client = new PumpedClient(cluster, 'n2');
+  const { cluster, client } = clusterWithClient('n2', { nodes: 5 });
   client.askAndWait(`SELECT ${database}`, 'SET other 1');
   const pairs = Array.from({ length: count }, (_, at) => [`page:${at}`, 'x']);
   assert.equal(client.askAndWait(['MSET', ...pairs.flat()]), '+OK|');
@@ -60,7 +57,7 @@ describe('a script that lists keys', () => {
   it('sees the earlier writes of its pipeline', () => {
     const { cluster, client } = setUp(1, 1);
     const count = ['EVAL', "return redis.call('DBSIZE')", '1', 'other'];
-    const answers = ['INCR other', 'INCR a', count].map((command) => client.send(command));
+    const answers = client.sendAll(['INCR other', 'INCR a', count]);
     advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
     assert.equal(answers.map(shown).join(''), ':2|:1|:3|');
   });
@@ -82,7 +79,7 @@ describe('a script that lists keys', () => {
     const { cluster } = setUp();
     const [wide, ...others] = cluster.table.preferenceList(WIDE_SLOT) as [string, ...string[]];
     const origin = others[0]!;
-    const client = new PumpedClient(cluster, origin);
+    const client = cluster.client(origin);
     client.askAndWait('MGET a b');
     client.askAndWait('RENAME a b');
     for (const id of cluster.ids) if (id !== origin && id !== wide) cluster.hold(id, wide);
@@ -90,8 +87,7 @@ describe('a script that lists keys', () => {
     cluster.advance(20);
     assert.equal(answer.pending, true);
     cluster.kill(wide);
-    advanceUntil(cluster, () => !answer.pending);
-    assert.deepEqual([shown(answer), client.askAndWait('GET a')], [':20|', '$1|1|']);
+    assert.deepEqual([awaitReply(cluster, answer), client.askAndWait('GET a')], [':20|', '$1|1|']);
   });
 
   it('writes nothing if a partition cannot be listed', () => {

@@ -4,10 +4,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { STEP_ITEMS } from '../../../src/base/steps.ts';
 import { Collection } from '../../../src/rows/collection.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../support/pumped-commands.ts';
+import { CommandCluster, shown } from '../../support/pumped-commands.ts';
 import { directionsOf } from '../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
 
 const count = 1000;
 const repeated = (words: (n: number) => string): string =>
@@ -32,8 +30,8 @@ const cases: [string, string, string][] = [
 describe('a command that names many elements', () => {
   for (const [command, prepare, size] of cases) {
     it(`${command.split(' ')[0]} runs in steps, and is atomic`, ({ mock }) => {
-      const cluster = new PumpedCluster({ updates: OPERATIONS, limits: { stepsPerSlice: 1 } });
-      const [writer, reader] = ['n1', 'n2'].map((id) => new PumpedClient(cluster, id));
+      const cluster = new CommandCluster({ limits: { stepsPerSlice: 1 } });
+      const [writer, reader] = ['n1', 'n2'].map((id) => cluster.client(id));
       writer!.askAndWait(prepare);
       const sizeBefore = reader!.askAndWait(size);
       const spies = [mock.method(Collection.prototype, 'set'), mock.method(Collection.prototype, 'delete')];

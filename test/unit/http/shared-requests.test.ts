@@ -11,17 +11,15 @@ import { UserNode } from '../../../src/http/api/user-node.ts';
 import { sharedWriteCountOf } from '../../../src/node/execution/transactions/write-many.ts';
 import { Stream } from '../../../src/node/logged/origin/stream.ts';
 import { OWNER } from '../../../src/users/account.ts';
-import { PumpedCluster } from '../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../support/pumped-commands.ts';
+import { CommandCluster } from '../../support/pumped-commands.ts';
 import { freeze } from '../../support/pumped-faults.ts';
 import { leaderOf } from '../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../support/scripts.ts';
 
 function begin() {
-  const cluster = new PumpedCluster({ updates: OPERATIONS });
+  const cluster = new CommandCluster();
   cluster.mustWrite(cluster.ids[0]!, 'text', 'old');
   const leader = leaderOf(cluster, 'text')!;
-  const client = new PumpedClient(cluster, leader);
+  const client = cluster.client(leader);
   client.askAndWait('HSET hash field old');
   cluster.advance(100);
   const origin = cluster.ids.find((id) => id !== leader)!;

@@ -10,7 +10,7 @@ import { policyFor } from '../../../../src/policy/policy.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { updatesWithEdit } from '../../../support/edit-hash.ts';
 import { PumpedCluster, type PumpedOptions, textBody } from '../../../support/pumped-cluster.ts';
-import { elect } from '../../../support/pumped-logs.ts';
+import { electedKey } from '../../../support/pumped-logs.ts';
 
 const dayMs = 86_400_000;
 /** Horizons rise within seconds. */
@@ -27,9 +27,7 @@ const expire: TransactionFunction = {
 const updates = new Map([...updatesWithEdit, ['expire', expire]]);
 
 function clusterOf(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ partitionCount: 16, limits, updates, ...options });
-  cluster.advance(1000, 50);
-  return cluster;
+  return new PumpedCluster({ partitionCount: 16, limits, updates, ...options }).settled(1000, 50);
 }
 
 function shift(cluster: PumpedCluster, ms: number, ids = cluster.ids) {
@@ -149,8 +147,7 @@ test('one node that wrote alone with a wrong clock recovers, and no key with a t
 
 test('a node whose clock jumps issues no timestamp from it, and needs no offset afterwards', () => {
   const cluster = clusterOf();
-  const key = cluster.keyOf('n1');
-  elect(cluster, 'n1', key);
+  const key = electedKey(cluster, 'n1');
   shift(cluster, dayMs, ['n1']);
   assert.equal(edit(cluster, key, '+a'), '1 a', 'another node takes over as the leader');
   assert.equal(

@@ -20,8 +20,7 @@ function productionAndStaging(): {
   foreign: ReadonlyMap<string, Uint8Array>;
   foreignId: string;
 } {
-  const staging = new PumpedCluster({ seed: 7 });
-  staging.advance(3000, 50);
+  const staging = new PumpedCluster({ seed: 7 }).settled(3000, 50);
   assert.equal(outcomeOf(staging, staging.flush('n1')), 'ok');
   staging.mustWrite('n1', 'fixture', 'test');
   setEntries(staging, 'n1', { owner: 'staging' });

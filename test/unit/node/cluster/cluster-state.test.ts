@@ -167,8 +167,7 @@ describe('a change of the cluster state', () => {
   });
 
   test('keeps its order with membership changes, after which the new voters have it', () => {
-    const cluster = new PumpedCluster({ nodes: 4 });
-    cluster.advance(1000, 50);
+    const cluster = new PumpedCluster({ nodes: 4 }).settled(1000, 50);
     const leave = cluster.call<never>('leave');
     cluster.node('n1').changeTopology({ kind: 'leave', id: 'n4' }, leave.done);
     let expected = '';
@@ -225,8 +224,7 @@ describe('competing changes', () => {
     ['n3', 'epoch'],
   ] as const) {
     test(`clients that change the state at ${busy} without a pause do not starve a ${kind} of n2`, () => {
-      const cluster = new PumpedCluster();
-      cluster.advance(1000, 50);
+      const cluster = new PumpedCluster().settled(1000, 50);
       holdAll(cluster);
       const loop = (): void => cluster.node(busy).setMetadata(new Map([['a', bytesOf('1')]]), loop);
       for (let clients = 0; clients < 2; clients++) {
@@ -265,8 +263,7 @@ describe('competing changes', () => {
   });
 
   test('a change that shares its decree with an older one keeps its own deadline', () => {
-    const cluster = new PumpedCluster();
-    cluster.advance(1000, 50);
+    const cluster = new PumpedCluster().settled(1000, 50);
     holdAll(cluster);
     const first = append(cluster, 'n1', 'a');
     hop(cluster);
@@ -283,8 +280,7 @@ describe('competing changes', () => {
   });
 
   test('a removal whose outcome is unknown is settled within seconds, and not by some later decree', () => {
-    const cluster = new PumpedCluster({ nodes: 4 });
-    cluster.advance(1000, 50);
+    const cluster = new PumpedCluster({ nodes: 4 }).settled(1000, 50);
     cluster.kill('n4');
     cluster.advance(8000, 50);
     holdAll(cluster);
@@ -337,8 +333,7 @@ describe('a damaged state', () => {
     });
 
   test('is sent again to a node that first received it while it was storing a disk loss', () => {
-    const cluster = new PumpedCluster();
-    cluster.advance(3000, 50);
+    const cluster = new PumpedCluster().settled(3000, 50);
     cluster.kill('n2');
     replaceDisk(cluster, 'n2');
     // Starting alone ends the check for data loss, which would otherwise store the identity once more.
@@ -367,8 +362,7 @@ describe('a damaged state', () => {
 describe('a voter that has restarted', () => {
   /** n1 and n2 choose a value. n2 then returns with an image from before its vote, which n3 cannot tell from its present disk. */
   function forgetVote(choose: (cluster: PumpedCluster) => () => boolean): PumpedCluster {
-    const cluster = new PumpedCluster();
-    cluster.advance(7000, 50);
+    const cluster = new PumpedCluster().settled(7000, 50);
     cluster.isolate('n3');
     cluster.advance(7000, 50);
     const image = imageOf(cluster, 'n2');
@@ -412,8 +406,7 @@ describe('a voter that has restarted', () => {
 
   test('has a full vote again as soon as it has met the others', () => {
     for (const isDiskNew of [false, true]) {
-      const cluster = new PumpedCluster();
-      cluster.advance(1000, 50);
+      const cluster = new PumpedCluster().settled(1000, 50);
       cluster.kill('n2');
       if (isDiskNew) replaceDisk(cluster, 'n2');
       cluster.restart('n2');

@@ -14,8 +14,7 @@ import { leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
 
 /** n1 leads the key. */
 function begin(options: PumpedOptions = {}) {
-  const cluster = new GrayCluster(options);
-  cluster.advance(1000, 50);
+  const cluster = new GrayCluster(options).settled(1000, 50);
   const key = Array.from({ length: 100 }, (_, at) => `key${at}`).find(
     (each) => leaderOf(cluster, each) === 'n1',
   )!;

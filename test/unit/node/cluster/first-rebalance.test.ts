@@ -31,14 +31,12 @@ test('a new cluster with unequal weights rebalances once, and keeps the writes t
 });
 
 test('a new cluster with equal weights stays in its first epoch', () => {
-  const cluster = new PumpedCluster({ nodes: 4 });
-  cluster.advance(3000, 50);
+  const cluster = new PumpedCluster({ nodes: 4 }).settled(3000, 50);
   assert.deepEqual(epochsOf(cluster), [1, 1, 1, 1]);
 });
 
 test('an upgraded cluster keeps its table until the operator asks', () => {
-  const cluster = new PumpedCluster({ ...weighted, awaitedMembers: ['n4'] });
-  cluster.advance(3000, 50);
+  const cluster = new PumpedCluster({ ...weighted, awaitedMembers: ['n4'] }).settled(3000, 50);
   cluster.restart('n4');
   cluster.advance(8000, 50);
   assert.equal(cluster.node('n1').cluster.hasState, true);

@@ -16,10 +16,8 @@ import {
   replaceDisk,
   setEntries,
 } from '../../../support/cluster-state.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const started = ['n1', 'n2'];
 const fast = POLICY_PRESETS['PA/EL'];
@@ -52,8 +50,8 @@ function userRule(
 }
 
 /** n3 has not been started since the upgrade. */
-function unnamedCluster(rules: Record<string, readonly FormerRule[]> = {}): PumpedCluster {
-  const cluster = new PumpedCluster({ awaitedMembers: ['n3'], updates: OPERATIONS });
+function unnamedCluster(rules: Record<string, readonly FormerRule[]> = {}): CommandCluster {
+  const cluster = new CommandCluster({ awaitedMembers: ['n3'] });
   for (const id of started) cluster.kill(id);
   for (const id of cluster.ids)
     cluster.machine(id).storage.entries.set(formerRulesKey, formerRulesRecord(rules[id] ?? []));
@@ -62,7 +60,7 @@ function unnamedCluster(rules: Record<string, readonly FormerRule[]> = {}): Pump
   return cluster;
 }
 
-function startLast(cluster: PumpedCluster): void {
+function startLast(cluster: CommandCluster): void {
   cluster.restart('n3');
   cluster.advance(2000, 50);
 }
@@ -90,7 +88,7 @@ describe('an upgraded cluster', () => {
     const cluster = unnamedCluster();
     const founding = t.mock.getter(Founding.prototype, 'isPossible', () => false);
     startLast(cluster);
-    const client = new PumpedClient(cluster, 'n1');
+    const client = cluster.client('n1');
     client.askAndWait('MSET a 1 b 2');
     cluster.kill('n3');
     founding.mock.restore();
@@ -99,7 +97,7 @@ describe('an upgraded cluster', () => {
     assert.equal(client.askAndWait('FLUSHALL', 'SET d 4', 'DBSIZE'), ':1|');
     assert.equal(cluster.node('n1').cluster.id, undefined);
     startLast(cluster);
-    assert.equal(new PumpedClient(cluster, 'n3').askAndWait('KEYS *'), '*1|$1|d|');
+    assert.equal(cluster.client('n3').askAndWait('KEYS *'), '*1|$1|d|');
   });
 
   test('is founded with the rules of all members, and loses no revocation', () => {

@@ -11,8 +11,7 @@ import { replyOf } from '../../../support/pumped-faults.ts';
 import { elect } from '../../../support/pumped-logs.ts';
 
 it('a shutdown counts as acknowledged only after the requests that were sent before it have arrived', () => {
-  const cluster = new PumpedCluster({ policy: { r: 2, w: 2, strict: true } });
-  cluster.advance(600);
+  const cluster = new PumpedCluster({ policy: { r: 2, w: 2, strict: true } }).settled(600);
   const key = cluster.keyOf('n1');
   cluster.hold('n2', 'n1');
   const call = cluster.write('n2', key, 'v');
@@ -49,8 +48,7 @@ it('a stopping leader leaves an unread update to the next leader, and does not r
 });
 
 it('a leaderless update that was sent to a stopping node waits for its reply, even on an old connection', () => {
-  const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS });
-  cluster.advance(5000, 50);
+  const cluster = new PumpedCluster({ policy: SLOPPY_QUORUMS }).settled(5000, 50);
   cluster.hold('n2', 'n1');
   const call = cluster.update('n2', cluster.keyOf('n1'), 'incr');
   cluster.pump();

@@ -30,8 +30,7 @@ function view(cluster: PumpedCluster, observer: string, peer: string): MemberVie
 
 describe('incarnations', () => {
   test('each start stores a higher incarnation, which the peers adopt', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
-    cluster.advance(1000);
+    const cluster = new PumpedCluster({ policy: 'PA/EC' }).settled(1000);
     const stored = (): number => readU48(cluster.machine('n1').storage.entries.get(bootNumberKey)!, 0);
     const first = view(cluster, 'n1', 'n1').incarnation;
     assert.equal(stored(), first);
@@ -48,8 +47,7 @@ describe('incarnations', () => {
   });
 
   test('a node that stops is marked as left, not as down', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
-    cluster.advance(1000);
+    const cluster = new PumpedCluster({ policy: 'PA/EC' }).settled(1000);
     cluster.node('n1').stop();
     cluster.advance(100);
     for (const peer of ['n2', 'n3']) assert.equal(view(cluster, peer, 'n1').status, 'left');
@@ -61,8 +59,7 @@ describe('incarnations', () => {
   });
 
   test('a node that lost its boot number refutes its former incarnation with a higher one', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
-    cluster.advance(500);
+    const cluster = new PumpedCluster({ policy: 'PA/EC' }).settled(500);
     for (let restart = 0; restart < 3; restart++) {
       cluster.kill('n1');
       cluster.restart('n1');
@@ -125,8 +122,7 @@ describe('member views', () => {
   });
 
   test('a dead node becomes suspect, then down, and alive again after its restart', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
-    cluster.advance(1000);
+    const cluster = new PumpedCluster({ policy: 'PA/EC' }).settled(1000);
     cluster.kill('n3');
     assert.equal(view(cluster, 'n1', 'n3').live, false);
     const seen = new Set<string>();
@@ -175,8 +171,7 @@ describe('gossip messages', () => {
   });
 
   test("an unknown target is ignored, and an unknown type only resets the sender's connection", () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC' });
-    cluster.advance(300);
+    const cluster = new PumpedCluster({ policy: 'PA/EC' }).settled(300);
     const before = view(cluster, 'n1', 'n3');
     const sendForged = (write: (writer: ByteWriter) => void): void => {
       cluster.node('n1').frame('n2', cluster.forge('n2', 'n1', write));

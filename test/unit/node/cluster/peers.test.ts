@@ -193,8 +193,7 @@ describe('liveness', () => {
   });
 
   test('a node that was paused does not treat its peers as dead', () => {
-    const cluster = new PumpedCluster();
-    cluster.advance(50);
+    const cluster = new PumpedCluster().settled(50);
     const machine = cluster.machine('n1');
     for (const { clock } of cluster.machines.values()) {
       clock.monotonicMs += 5000;
@@ -240,8 +239,7 @@ describe('liveness', () => {
   });
 
   test('heartbeats that carry no flush mark do not hide a row', () => {
-    const cluster = new PumpedCluster();
-    cluster.advance(500);
+    const cluster = new PumpedCluster().settled(500);
     cluster.mustWrite('n1', 'plum', 'v');
     cluster.advance(500);
     assert.equal(cluster.mustRead('n2', 'plum'), 'v');

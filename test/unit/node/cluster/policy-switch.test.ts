@@ -13,7 +13,7 @@ import { begin, type Answer as ChangeAnswer } from '../../../support/cluster-sta
 import type { Answer } from '../../../support/fake-server.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { awaitReply, PumpedClient } from '../../../support/pumped-commands.ts';
 import {
   advanceUntil,
   cutBetween,
@@ -62,8 +62,7 @@ class Changing extends PumpedCluster {
   }
 
   replyOf(answer: Answer, msMax = 1000): string {
-    advanceUntil(this, () => !answer.pending, msMax);
-    return shown(answer);
+    return awaitReply(this, answer, msMax);
   }
 }
 
@@ -338,7 +337,7 @@ describe('a switch', () => {
     cluster.change('n1', LEADERLESS);
     cluster.pump();
     const client = new PumpedClient(cluster, 'n1');
-    const answers = ['INCR m', 'SET m 5', 'INCR m', 'GET m'].map((command) => client.send(command));
+    const answers = client.sendAll(['INCR m', 'SET m 5', 'INCR m', 'GET m']);
     cluster.releaseAll();
     assert.deepEqual(
       answers.map((answer) => cluster.replyOf(answer)),
@@ -352,7 +351,7 @@ describe('a switch', () => {
     cluster.attempt('n1', 'PA/EC');
     cluster.pump();
     const client = new PumpedClient(cluster, 'n1');
-    const answers = ['INCR m', 'SET m 5', 'INCR m', 'GET m'].map((command) => client.send(command));
+    const answers = client.sendAll(['INCR m', 'SET m 5', 'INCR m', 'GET m']);
     for (const answer of answers) assert.match(cluster.replyOf(answer, 3000), /^-TRYAGAIN .* has failed/);
   });
 

@@ -15,13 +15,11 @@ const options = { policy: STRICT_QUORUMS, timeoutMs: 30_000 };
 const sloppy = { policy: SLOPPY_QUORUMS, timeoutMs: 30_000 };
 
 function clusterOf(more: PumpedOptions = {}): PumpedCluster {
-  const cluster = new PumpedCluster({
+  return new PumpedCluster({
     partitionCount: 4,
     limits: { repairIntervalMs: 3_600_000, hintBytesMax: 1 },
     ...more,
-  });
-  cluster.advance(600);
-  return cluster;
+  }).settled(600);
 }
 
 function wipe(cluster: PumpedCluster, id: string): void {

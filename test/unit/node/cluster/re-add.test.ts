@@ -10,8 +10,8 @@ import type { NodeOptions, NodePorts } from '../../../../src/node/api/options.ts
 import { Node } from '../../../../src/node/node.ts';
 import { versionsOfRow } from '../../../../src/rows/siblings.ts';
 import { fakeServer, showReply } from '../../../support/fake-server.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 
 const sizes = { small: 1, 'in parts': 1500 } as const;
 
@@ -28,7 +28,7 @@ class NotifyingNode extends Node {
 }
 
 function begin(bytes: number, options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ policy: 'PA/EC', updates: OPERATIONS, ...options });
+  const cluster = new CommandCluster({ policy: 'PA/EC', ...options });
   const key = cluster.keyOf('n1');
   const connect = (id = 'n1') => {
     const { client } = fakeServer(cluster.node(id));

@@ -59,8 +59,7 @@ it('a change that cannot reach its next epoch is logged as stalled, and the node
     const { phase, members, read, other, change } = begin(initial, heavier);
     return new Topology({ epoch: EPOCH_MAX - 1, phase, members, read, other, change });
   };
-  const cluster = new PumpedCluster({ topology: last });
-  cluster.advance(5000, 20);
+  const cluster = new PumpedCluster({ topology: last }).settled(5000, 20);
   assert.equal(cluster.node('n1').topology.epoch, EPOCH_MAX);
   const stalls = cluster.machine('n1').events.filter((event) => event === 'topology-change-stalled');
   assert.equal(stalls.length, 1);

@@ -10,9 +10,9 @@ import type { Answer } from '../../../support/fake-server.ts';
 import { SLOPPY_QUORUMS } from '../../../support/leaderless-policies.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { awaitReplies, PumpedClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil, freeze, outcomeOf, replyOf } from '../../../support/pumped-faults.ts';
-import { elect, isReceiptRecord, replicaOf } from '../../../support/pumped-logs.ts';
+import { elect, electedKey, isReceiptRecord, replicaOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 const large = 'x'.repeat(LARGE_BYTES + 1);
@@ -26,8 +26,7 @@ function begin(options: PumpedOptions = {}): PumpedCluster {
 
 /** Waits well below the time after which a request leaves the queue for large values. */
 function awaitAll(cluster: PumpedCluster, answers: readonly Answer[]): string[] {
-  advanceUntil(cluster, () => answers.every(({ pending }) => !pending), 2500);
-  return answers.map(shown);
+  return awaitReplies(cluster, answers, 2500);
 }
 
 function receiptBytesAt(cluster: PumpedCluster, id: string): number {
@@ -216,8 +215,7 @@ describe('the receipts of an origin', () => {
 
   it('reach a lagging follower in its checkpoint, and it answers the retry as the next leader', () => {
     const cluster = new PumpedCluster({ nodes: 4, limits: { receiptFragmentBytes: 4000, logBytesMax: 1 } });
-    const key = cluster.keyOf('n1', 'n2', 'n3');
-    elect(cluster, 'n1', key);
+    const key = electedKey(cluster, 'n1', 'n2', 'n3');
     cluster.mustWrite('n4', key, value);
     cluster.kill('n3');
     const take = cluster.update('n4', key, 'take', [], { timeoutMs: 10_000 });

@@ -10,20 +10,23 @@ import { TransactionKeys } from '../../../../src/commands/transactions/transacti
 import { TransactionView } from '../../../../src/node/execution/transactions/transaction-view.ts';
 import { Collection } from '../../../../src/rows/collection.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import {
+  type CommandCluster,
+  clusterWithClient,
+  PumpedClient,
+  shown,
+} from '../../../support/pumped-commands.ts';
 
 const nothingWritten = /^-ERR the command failed with an internal error.*; nothing was written; see the log/;
 const members = Array.from({ length: 300 }, (_, at) => `m${at}`);
 
-function begin(options: PumpedOptions = {}): { cluster: PumpedCluster; client: PumpedClient } {
+function begin(options: PumpedOptions = {}): { cluster: CommandCluster; client: PumpedClient } {
   const limits = { stepsPerSlice: 1 };
-  const cluster = new PumpedCluster({ updates: OPERATIONS, hasFaultyCommands: true, limits, ...options });
-  return { cluster, client: new PumpedClient(cluster, 'n2') };
+  return clusterWithClient('n2', { hasFaultyCommands: true, limits, ...options });
 }
 
-function alarmsOf({ machines }: PumpedCluster): number {
+function alarmsOf({ machines }: CommandCluster): number {
   return [...machines.values()].flatMap(({ events }) => events).filter((each) => each === 'command-failed')
     .length;
 }
@@ -62,9 +65,9 @@ for (const [path, policy] of [
         const { cluster, client } = begin({ policy });
         client.askAndWait('MSET {a}n 0 {a}bug 0');
         breakMethod(test, TransactionKeys.prototype, 'put', undefined, thrown);
-        const before = new PumpedClient(cluster, 'n2').send('INCR {a}n');
-        const failed = commands.map((command) => client.send(command)).at(-1)!;
-        const after = new PumpedClient(cluster, 'n2').send('INCR {a}n');
+        const before = cluster.client('n2').send('INCR {a}n');
+        const failed = client.send(...commands);
+        const after = cluster.client('n2').send('INCR {a}n');
         cluster.finish();
         assert.match(shown(failed), nothingWritten);
         assert.deepEqual([shown(before), shown(after)], [':1|', ':2|']);
@@ -96,7 +99,7 @@ for (const [path, policy] of [
     it('fails the request if its changes cannot be encoded', (test) => {
       const { cluster, client } = begin({ policy });
       breakMethod(test, Collection.prototype, 'rowsInSteps', (rowKey) => rowKey === rowKeyOf('{a}bug'));
-      const other = new PumpedClient(cluster, 'n2').send('SADD {a}set member');
+      const other = cluster.client('n2').send('SADD {a}set member');
       assert.match(client.askAndWait('SADD {a}bug member'), nothingWritten);
       cluster.finish();
       assert.equal(shown(other), ':1|');
@@ -139,9 +142,9 @@ for (const [path, policy] of [
 
 it('fails a blocked client at its leader, and serves the next one with the same write', (test) => {
   const { cluster, client } = begin();
-  const failed = new PumpedClient(cluster, 'n2').send('BLMOVE {a}jobs {a}bug LEFT LEFT 0');
+  const failed = cluster.client('n2').send('BLMOVE {a}jobs {a}bug LEFT LEFT 0');
   cluster.advance(50);
-  const next = new PumpedClient(cluster, 'n3').send('BLPOP {a}jobs 0');
+  const next = cluster.client('n3').send('BLPOP {a}jobs 0');
   cluster.advance(50);
   breakMethod(test, TransactionView.prototype, 'collection');
   assert.equal(client.askAndWait('RPUSH {a}jobs job'), ':1|');
@@ -152,7 +155,7 @@ it('fails a blocked client at its leader, and serves the next one with the same 
 
 describe('a bug in a command at its origin', () => {
   /** Returns a client whose node has other code for a command. */
-  function clientWith(cluster: PumpedCluster, name: string, code: Partial<Command>): PumpedClient {
+  function clientWith(cluster: CommandCluster, name: string, code: Partial<Command>): PumpedClient {
     class FaultyDispatcher extends Dispatcher {
       constructor(...args: ConstructorParameters<typeof Dispatcher>) {
         super(...args);
@@ -207,7 +210,7 @@ describe('a bug in a command at its origin', () => {
         update(key, operation, args, options, (error, _, progress) =>
           done(error, bytesOf('?'), progress),
         )) as typeof update);
-      const answers = commands.map((command) => client.send(command));
+      const answers = client.sendAll(commands);
       cluster.finish();
       for (const answer of commands[0] === 'MULTI' ? answers.slice(-1) : answers)
         assert.match(shown(answer), /^-UNKNOWN /);

@@ -5,9 +5,7 @@ import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { writeDocumentEffects } from '../../../../src/node/execution/effects/document-effects.ts';
 import type { EffectWriter } from '../../../../src/node/execution/effects/effect-writer.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { clusterWithClient } from '../../../support/pumped-commands.ts';
 
 function commandsOf(before: string, after: string): string[][] {
   const commands: string[][] = [];
@@ -20,7 +18,7 @@ function commandsOf(before: string, after: string): string[][] {
 }
 
 function assertReplays(before: string, after: string): void {
-  const client = new PumpedClient(new PumpedCluster({ updates: OPERATIONS, nodes: 1, replicas: 1 }), 'n1');
+  const { client } = clusterWithClient('n1', { nodes: 1, replicas: 1 });
   for (const command of [['JSON.SET', 'k', '$', before], ...commandsOf(before, after)])
     assert.doesNotMatch(client.askAndWait(command), /^-/);
   assert.ok(client.askAndWait('JSON.GET k') === `$${after.length}|${after}|`, 'the documents are equal');

@@ -9,9 +9,7 @@ import {
 } from '../../../../src/node/execution/collections/collection-cache.ts';
 import type { Collection } from '../../../../src/rows/collection.ts';
 import { PART_LIMITS } from '../../../../src/rows/parts.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { advanceUntil } from '../../../support/pumped-faults.ts';
+import { awaitReplies, clusterWithClient } from '../../../support/pumped-commands.ts';
 
 const indexBytesMax = 200_000;
 const memberOf = (number: number): string => String(number).padEnd(1000, 'x');
@@ -20,8 +18,7 @@ const tooLarge = /^-ERR the collection has reached the 200000 bytes of memory .*
 /** The cache holds one collection, so each change of key loads an index. */
 function begin() {
   const parts = { ...PART_LIMITS, standbyBytes: 1e9, partsPerIteration: 4, cachedBytesMax: 1, indexBytesMax };
-  const cluster = new PumpedCluster({ updates: OPERATIONS, limits: { parts } });
-  const client = new PumpedClient(cluster, 'n1');
+  const { cluster, client } = clusterWithClient('n1', { updates: OPERATIONS, limits: { parts } });
   const keyOf = (name: string): string => `set:${name}`;
   /** Returns how many members were added before the first error. */
   const fill = (name: string, count: number): number => {
@@ -62,9 +59,8 @@ describe('the memory limit of collection indexes', () => {
     const { cluster, keyOf, fill, ask } = begin();
     const names = ['a', 'b', 'c'];
     for (const name of [...names, 'last']) assert.equal(fill(name, 100), 100);
-    const answers = names.map((name) => new PumpedClient(cluster, 'n1').send(['SADD', keyOf(name), 'new']));
-    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-    const replies = answers.map(shown);
+    const answers = names.map((name) => cluster.client('n1').send(['SADD', keyOf(name), 'new']));
+    const replies = awaitReplies(cluster, answers);
     const refused = names.filter((_, at) => replies[at] !== ':1|');
     assert.equal(refused.length, 2, replies.join(' '));
     for (const reply of replies) assert.match(reply, /^:1|^-TRYAGAIN the large collections in use need more/);

@@ -7,11 +7,16 @@ import { isHeadKey, rowKeyOf } from '../../../../src/rows/key.ts';
 import { PART_LIMITS } from '../../../../src/rows/parts.ts';
 import { seriesNamedBy } from '../../../../src/rows/row-summary.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import {
+  awaitReplies,
+  awaitReply,
+  CommandCluster,
+  type PumpedClient,
+  shown,
+} from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
-import { elect } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { elect, electedKey } from '../../../support/pumped-logs.ts';
 
 /** With these limits, a hash of a hundred fields has parts. */
 const splitEarly = { ...PART_LIMITS, objectBytes: PART_LIMITS.headBytes };
@@ -19,10 +24,9 @@ const value = 'v'.repeat(100);
 const upTo = (count: number) => Array.from({ length: count }, (_, at) => at);
 
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, limits: { parts: splitEarly }, ...options });
-  const key = cluster.keyOf('n1', 'n2', 'n3');
-  elect(cluster, 'n1', key);
-  const [leader, follower] = cluster.ids.map((id) => new PumpedClient(cluster, id));
+  const cluster = new CommandCluster({ limits: { parts: splitEarly }, ...options });
+  const key = electedKey(cluster, 'n1', 'n2', 'n3');
+  const [leader, follower] = cluster.clients();
   const transactions = () => cluster.ids.reduce((sum, id) => sum + cluster.node(id).stats().updates, 0);
   /** Returns a command's reply, and where it ran. */
   const read = (client: PumpedClient, command: string) => {
@@ -35,7 +39,7 @@ function begin(options: PumpedOptions = {}) {
   return { cluster, key, leader: leader!, follower: follower!, read, fillHash };
 }
 
-const hasIndex = (cluster: PumpedCluster, id: string, key: string) =>
+const hasIndex = (cluster: CommandCluster, id: string, key: string) =>
   cluster.node(id).groups.environment.lane('cluster').collections.isCached(rowKeyOf(key));
 
 const types: Record<string, { add: (at: number) => string[]; reads: string[] }> = {
@@ -117,7 +121,7 @@ describe('a read of a large collection', () => {
     const { cluster, key, leader, read, fillHash } = begin(options);
     fillHash(100);
     cluster.advance(50);
-    const reader = new PumpedClient(cluster, 'n1');
+    const reader = cluster.client('n1');
     for (const { storage } of cluster.machines.values()) storage.automatic = false;
     const write = leader.send(`HSET ${key} new 1`);
     cluster.pump();
@@ -235,11 +239,11 @@ describe('a read of a large collection', () => {
   });
 
   it('sees a field and another key expire together, in a transaction over several groups', () => {
-    const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, limits: { parts: splitEarly } });
+    const cluster = new CommandCluster({ nodes: 5, limits: { parts: splitEarly } });
     const [key, other] = [cluster.keyOf('n2'), cluster.keyNotAt('n2')];
     elect(cluster, 'n2', key);
     const origin = cluster.table.preferenceList(slotOf(key))[1]!;
-    const [leader, follower] = [new PumpedClient(cluster, 'n2'), new PumpedClient(cluster, origin)];
+    const [leader, follower] = [cluster.client('n2'), cluster.client(origin)];
     const { clock } = cluster.machine(origin);
     leader.askAndWait(['HSET', key, ...upTo(100).flatMap((at) => [`f${at}`, value])]);
     leader.askAndWait(`SET ${other} 1`);
@@ -249,8 +253,7 @@ describe('a read of a large collection', () => {
     for (const command of ['MULTI', `HEXISTS ${key} f7`, `EXISTS ${other}`]) follower.send(command);
     const answer = follower.send('EXEC');
     cluster.advanceClocks(40);
-    advanceUntil(cluster, () => !answer.pending);
-    assert.match(shown(answer), /^\*2\|:(\d)\|:\1\|$/);
+    assert.match(awaitReply(cluster, answer), /^\*2\|:(\d)\|:\1\|$/);
     cluster.finish();
   });
 
@@ -289,7 +292,7 @@ describe('a read of a large collection', () => {
 
   it('starts no load that takes the memory of a write at the same node', () => {
     const parts = { ...splitEarly, standbyBytes: 1e8, partsPerIteration: 4, indexBytesMax: 700_000 };
-    const cluster = new PumpedCluster({ nodes: 5, updates: OPERATIONS, limits: { parts } });
+    const cluster = new CommandCluster({ nodes: 5, limits: { parts } });
     const replicasOf = (key: string) => cluster.table.preferenceList(slotOf(key));
     const written = cluster.keyOf('n2');
     const followed = upTo(500)
@@ -297,15 +300,14 @@ describe('a read of a large collection', () => {
       .find(
         (key) => replicasOf(key).indexOf('n2') > 0 && !replicasOf(written).includes(replicasOf(key)[0]!),
       )!;
-    const [reader, writer] = [new PumpedClient(cluster, 'n2'), new PumpedClient(cluster, 'n2')];
+    const [reader, writer] = [cluster.client('n2'), cluster.client('n2')];
     for (const key of [followed, written]) {
       elect(cluster, replicasOf(key)[0]!, key);
       writer.askAndWait(['HSET', key, ...upTo(3000).flatMap((at) => [`f${at}`, 'v'.repeat(20)])]);
     }
     cluster.advance(50);
     const answers = [reader.send(`HLEN ${followed}`), writer.send(`HSET ${written} new 1`)];
-    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-    assert.deepEqual(answers.map(shown), [':3000|', ':1|']);
+    assert.deepEqual(awaitReplies(cluster, answers), [':3000|', ':1|']);
     cluster.finish();
   });
 });

@@ -13,8 +13,8 @@ import {
   fakeServer,
   showReply,
 } from '../../../support/fake-server.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import type { PumpedCluster } from '../../../support/pumped-cluster.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 
 const size = 5000;
 const numbers = Array.from({ length: size }, (_, at) => at + 1);
@@ -34,7 +34,7 @@ function ask(args: readonly string[]): string {
 }
 
 before(() => {
-  cluster = new PumpedCluster({ updates: OPERATIONS });
+  cluster = new CommandCluster();
   ({ client, serverContext } = fakeServer(cluster.node('n2')));
   ask(['RPUSH', 'list', ...numbers.map(String)]);
   ask(['GEOADD', 'places', ...numbers.flatMap((at) => [`${(at % 100) / 10}`, `${at / 1000}`, `p${at}`])]);

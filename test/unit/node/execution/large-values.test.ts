@@ -9,7 +9,7 @@ import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { fakeServer, showReply } from '../../../support/fake-server.ts';
 import { SLOPPY_QUORUMS } from '../../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 
 const large = 'x'.repeat(LARGE_BYTES + 1);
 
@@ -81,7 +81,7 @@ describe('large requests', () => {
   });
 
   it('do not split a local MGET, which must be a snapshot', () => {
-    const cluster = new PumpedCluster({ policy: policyFor('PA/EL', 3), updates: OPERATIONS });
+    const cluster = new CommandCluster({ policy: policyFor('PA/EL', 3) });
     const { client } = fakeServer(cluster.node('n1'));
     const keys = ['{t}a', '{t}b'];
     const other = fakeServer(cluster.node('n1')).client;

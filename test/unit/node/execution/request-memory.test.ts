@@ -8,24 +8,21 @@ import { ChunkedString } from '../../../../src/rows/chunked-string.ts';
 import { PART_LIMITS } from '../../../../src/rows/parts.ts';
 import type { Answer } from '../../../support/fake-server.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { advanceUntil } from '../../../support/pumped-faults.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { awaitReplies, CommandCluster, PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { elect } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const largeBytes = 2 * LARGE_BYTES;
 
 /** Three nodes, of which n1 leads. */
-function begin(options: PumpedOptions = {}): PumpedCluster {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', ...options });
+function begin(options: PumpedOptions = {}): CommandCluster {
+  const cluster = new CommandCluster({ crossSlot: 'atomic', ...options });
   elect(cluster, 'n1', 'key');
   return cluster;
 }
 
-function awaitAll(cluster: PumpedCluster, answers: readonly Answer[]): string[] {
-  advanceUntil(cluster, () => answers.every(({ pending }) => !pending), 20_000);
-  return answers.map(shown);
+function awaitAll(cluster: CommandCluster, answers: readonly Answer[]): string[] {
+  return awaitReplies(cluster, answers, 20_000);
 }
 
 function names(count: number, prefix = 'k'): string[] {
@@ -39,14 +36,11 @@ describe('large replies', () => {
   /** Returns how many large replies the leader sends to an origin that receives none of them. */
   async function repliesHeld(write: string[], read: readonly string[], mutant?: string): Promise<number> {
     const cluster = begin({ ...(await nodesWithMutant(mutant)), limits });
-    new PumpedClient(cluster, 'n1').askAndWait(write);
+    cluster.client('n1').askAndWait(write);
     // The leader's replies are counted when it sends them, so only those of reads that have run at once pile up.
     let sentBytes = 0;
     let heldMax = 0;
-    const answers = Array.from({ length: 16 }, () => {
-      const client = new PumpedClient(cluster, 'n2');
-      return read.map((command) => client.send(command)).at(-1)!;
-    });
+    const answers = Array.from({ length: 16 }, () => cluster.client('n2').send(...read));
     const leader = cluster.node('n1').groups.members.values().next().value!.leader!;
     const executed = leader.executed.bind(leader);
     leader.executed = (job) => {
@@ -93,11 +87,11 @@ describe('large replies', () => {
 
   it('keep their place in a pipeline', () => {
     const cluster = begin({ limits: { largeBytesInFlightMax: 1 } });
-    const clients = ['n1', 'n2', 'n2', 'n3'].map((id) => new PumpedClient(cluster, id));
+    const clients = ['n1', 'n2', 'n2', 'n3'].map((id) => cluster.client(id));
     for (const [at, client] of clients.entries())
       client.askAndWait(['HSET', `key${at}`, 'large', value, 'n', '0']);
     const answers = clients.flatMap((client, at) =>
-      [0, 1, 2].flatMap(() => [`HGETALL key${at}`, `HINCRBY key${at} n 1`].map((each) => client.send(each))),
+      [0, 1, 2].flatMap(() => client.sendAll([`HGETALL key${at}`, `HINCRBY key${at} n 1`])),
     );
     const endings = awaitAll(cluster, answers).map((reply) => reply.slice(-3));
     assert.deepEqual(
@@ -109,7 +103,7 @@ describe('large replies', () => {
 
   it('of a long transaction arrive whole, although its origin decodes only the first', () => {
     const cluster = begin();
-    const client = new PumpedClient(cluster, 'n2');
+    const client = cluster.client('n2');
     const elements = names(100, 'e'.repeat(20));
     const list = client.askAndWait(['RPUSH', 'key', ...elements], 'LRANGE key 0 -1');
     const reads = Array.from({ length: 500 }, () => ['LRANGE key 0 -1', 'LLEN key']).flat();
@@ -132,7 +126,7 @@ describe('requests with many arguments', () => {
       most = Math.max(most, executor.pending.filter(({ transaction }) => transaction !== undefined).length);
     };
     const answers = ['n1', 'n2', 'n3'].flatMap((id) => {
-      const client = new PumpedClient(cluster, id);
+      const client = cluster.client(id);
       return [
         ['RPUSH', id, ...names(count)],
         ['RPUSH', id, ...names(count)],
@@ -153,7 +147,7 @@ describe('requests with many arguments', () => {
   it('get their turns in the order of their arrival', () => {
     const cluster = begin({ limits: { requestBytesMax: 4 * count * ARGUMENT_BYTES, stepsPerSlice: 1 } });
     const pipelines = ['n1', 'n2', 'n3', 'n2'].map((id) => {
-      const client = new PumpedClient(cluster, id);
+      const client = cluster.client(id);
       return [0, 1].map(() => client.send(['RPUSH', 'key', ...names(count)]));
     });
     awaitAll(cluster, pipelines.flat());
@@ -187,13 +181,10 @@ describe('a transaction that needs too much memory is refused, and writes nothin
 
   it('for its collections, and the requests behind it succeed', () => {
     const cluster = begin({ limits: { requestBytesMax } });
-    const client = new PumpedClient(cluster, 'n2');
+    const client = cluster.client('n2');
     const keys = names(keysMax / 2);
     client.askAndWait(...keys.map((key) => ['HSET', key, 'field', 'v']));
-    const answers = [
-      client.send(['DEL', ...keys]),
-      new PumpedClient(cluster, 'n2').send('HSET other field v'),
-    ];
+    const answers = [client.send(['DEL', ...keys]), cluster.client('n2').send('HSET other field v')];
     const [deleted, other] = awaitAll(cluster, answers);
     assert.match(deleted!, refusal);
     assert.equal(other, ':1|');

@@ -55,7 +55,7 @@ function keyOf({ table }: PumpedCluster, isWide: boolean): string {
 /** Like `PumpedClient.ask`, but every hop takes a millisecond, so that no two runs have the same clock. */
 function askSlowly(cluster: SteppedCluster, client: PumpedClient, ...commands: string[][]): string {
   runs.length = 0;
-  const answer = commands.map((command) => client.send(command)).at(-1)!;
+  const answer = client.send(...commands);
   for (let hop = 0; answer.pending && hop < 1000; hop++) {
     cluster.advanceClocks(1);
     if (!cluster.step()) cluster.advance(5);
@@ -114,7 +114,7 @@ describe('a script whose keys follow from random numbers', () => {
     client.askAndWait(['SADD', 'pool', ...ids]);
     const script = ['EVAL', "return {math.random(1e9), redis.call('SRANDMEMBER', KEYS[1], 8)}", '1', 'pool'];
     const draw = ['SRANDMEMBER', 'pool', '8'];
-    const answer = [['MULTI'], script, script, draw, draw, ['EXEC']].map((each) => client.send(each)).at(-1)!;
+    const answer = client.send(['MULTI'], script, script, draw, draw, ['EXEC']);
     client.askAndWait('GET other');
     const [first, second, ...plain] = answer.reply as unknown[][];
     const drawn = [...first!, ...second!, ...plain].map((each) => JSON.stringify(each));

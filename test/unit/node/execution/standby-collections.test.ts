@@ -6,7 +6,7 @@ import { bytesOf } from '../../../../src/base/bytes.ts';
 import type { TransactionFunction } from '../../../../src/node/api/api.ts';
 import { KIND_HASH } from '../../../../src/rows/names.ts';
 import { PumpedCluster, updatesForTests } from '../../../support/pumped-cluster.ts';
-import { elect } from '../../../support/pumped-logs.ts';
+import { elect, electedKey } from '../../../support/pumped-logs.ts';
 import type { UpdateFunction } from '../../../support/update-functions.ts';
 
 const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 10_000 } };
@@ -39,8 +39,7 @@ const updates = new Map<string, UpdateFunction | TransactionFunction>([
 
 function start() {
   const cluster = new PumpedCluster({ updates, limits, policy: { r: 2, w: 2, strict: false } });
-  const key = cluster.keyOf('n1', 'n2', 'n3');
-  elect(cluster, 'n1', key);
+  const key = electedKey(cluster, 'n1', 'n2', 'n3');
   const change = (at: string, ...fields: string[]): unknown => {
     const call = cluster.update(at, key, 'fill', [key, ...fields]);
     cluster.pump();

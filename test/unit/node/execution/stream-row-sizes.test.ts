@@ -5,9 +5,7 @@ import { describe, it } from 'node:test';
 import { Prng } from '../../../../src/base/prng.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
 import { PART_LIMITS } from '../../../../src/rows/parts.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 
 /** With these limits, a stream has the head row and the parts of 4 KiB that earlier releases wrote. */
 const formerParts = { ...PART_LIMITS, scatteredPartBytes: PART_LIMITS.partBytes };
@@ -27,17 +25,17 @@ function commandOf(prng: Prng, id: number): string {
 
 /** Writes a stream with the former limits, restarts all nodes, and goes on. Returns all replies. */
 function repliesOf(formerCount: number, parts: typeof PART_LIMITS): string[] {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, limits: { parts: formerParts } });
+  const cluster = new CommandCluster({ limits: { parts: formerParts } });
   const prng = new Prng(formerCount);
   const replies: string[] = [];
   const run = (from: number, to: number): void => {
-    const clients = cluster.ids.map((id) => new PumpedClient(cluster, id));
+    const clients = cluster.clients();
     for (let id = from; id < to; id++) replies.push(prng.pick(clients).askAndWait(commandOf(prng, id)));
     for (const client of clients)
       for (const read of ['XRANGE s - +', 'XPENDING s g', 'XINFO GROUPS s'])
         replies.push(client.askAndWait(read));
   };
-  assert.equal(new PumpedClient(cluster, 'n1').askAndWait('XGROUP CREATE s g 0 MKSTREAM'), '+OK|');
+  assert.equal(cluster.client('n1').askAndWait('XGROUP CREATE s g 0 MKSTREAM'), '+OK|');
   run(1, formerCount);
   for (const id of cluster.ids) {
     cluster.kill(id);

@@ -6,8 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { fakeServer, showReply } from '../../../support/fake-server.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 
 /** The command that creates the key, the last write, and the command that counts its elements. */
 const kinds = [
@@ -22,7 +21,7 @@ for (const policy of ['PA/EC', 'PC/EC'] as const) {
   for (const [size, bytes] of Object.entries({ small: 1, 'in parts': 1500 })) {
     describe(`a collection that is about to expire, ${size}, under ${policy},`, () => {
       const begin = (given: string, last: string) => {
-        const cluster = new PumpedCluster({ policy, updates: OPERATIONS });
+        const cluster = new CommandCluster({ policy });
         const key = cluster.keyOf('n1');
         const { client } = fakeServer(cluster.node('n1'));
         const argOf = (arg: string) =>

@@ -11,7 +11,7 @@ import { isRowLive } from '../../../../src/rows/row.ts';
 import { updatesWithEdit } from '../../../support/edit-hash.ts';
 import { SLOPPY_QUORUMS } from '../../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { CommandCluster, PumpedClient } from '../../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 const updates = new Map([...updatesWithEdit, ...OPERATIONS]);
@@ -201,7 +201,7 @@ for (const [setting, policy] of Object.entries({
       [`HSET ${key} field old`, `HLEN ${key}`, ':0|'],
     ]) {
       it(`stays deleted after ${create}`, () => {
-        const cluster = new PumpedCluster({ nodes: 3, policy: policy as Policy, updates: OPERATIONS });
+        const cluster = new CommandCluster({ nodes: 3, policy: policy as Policy });
         const [leader, other] = cluster.table
           .preferenceList(slotOf(key))
           .map((id) => new PumpedClient(cluster, id));

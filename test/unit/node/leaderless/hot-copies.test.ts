@@ -2,14 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { CommandCluster, shown } from '../../../support/pumped-commands.ts';
 
 function begin(policy: 'PA/EL' | 'PA/EC' | 'PC/EL' = 'PA/EL') {
-  const cluster = new PumpedCluster({ nodes: 5, policy, updates: OPERATIONS });
+  const cluster = new CommandCluster({ nodes: 5, policy });
   const key = cluster.keyNotAt('n1');
-  const [reader, writer] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
+  const [reader, writer] = [cluster.client('n1'), cluster.client('n2')];
   const heat = (command = `GET ${key}`): void => {
     for (let count = 0; count < 110; count++) reader.ask(command);
   };

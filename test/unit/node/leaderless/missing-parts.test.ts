@@ -8,9 +8,7 @@ import { isHeadKey, rowKeyOf } from '../../../../src/rows/key.ts';
 import { updatesWithEdit as updates } from '../../../support/edit-hash.ts';
 import { SLOPPY_QUORUMS } from '../../../support/leaderless-policies.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { advanceUntil } from '../../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { awaitReplies, CommandCluster, PumpedClient } from '../../../support/pumped-commands.ts';
 
 const limits = { parts: { headBytes: 150, partBytes: 200, standbyBytes: 100_000 } };
 const policy = { r: 1, w: 1, strict: false };
@@ -75,7 +73,7 @@ describe('a coordinator that lacks parts under W=1', () => {
     ['RPUSH KEY', 'LTRIM KEY 1 0', 'LLEN'],
   ] as const) {
     it(`keeps their elements when ${remove} removes all that it sees`, () => {
-      const cluster = new PumpedCluster({ updates: OPERATIONS, policy, limits });
+      const cluster = new CommandCluster({ policy, limits });
       const key = cluster.keyOf('n1', 'n2');
       const ask = (at: string, command: string) =>
         new PumpedClient(cluster, at).askAndWait(command.replace('KEY', key));
@@ -110,7 +108,7 @@ describe('a coordinator that lacks parts under W=1', () => {
 
 describe('a leaderless transaction that finds a part missing when it commits', () => {
   it('writes none of its keys before it runs again', () => {
-    const cluster = new PumpedCluster({ updates: OPERATIONS, policy, limits });
+    const cluster = new CommandCluster({ policy, limits });
     const key = cluster.keyOf('n1', 'n2');
     const client = new PumpedClient(cluster, 'n1');
     for (const field of fields) client.askAndWait(`SADD ${key} ${field}`);
@@ -125,7 +123,7 @@ describe('a leaderless transaction that finds a part missing when it commits', (
 
 /** Returns a cluster in which n1 has cached the index of a large set, and then lost its parts. */
 function withoutPartsAtN1(policy: Policy) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, policy, limits });
+  const cluster = new CommandCluster({ policy, limits });
   const key = cluster.keyOf('n1', 'n2');
   const ask = (command: string) => new PumpedClient(cluster, 'n1').askAndWait(command);
   for (const field of fields) ask(`SADD ${key} ${field}`);
@@ -137,18 +135,14 @@ function withoutPartsAtN1(policy: Policy) {
    * Returns the last reply of each.
    */
   const race = (...pipelines: string[][]) => {
-    const send = (commands: string[]) => {
-      const client = new PumpedClient(cluster, 'n1');
-      return commands.map((command) => client.send(command)).at(-1)!;
-    };
+    const send = (commands: string[]) => new PumpedClient(cluster, 'n1').send(...commands);
     const answers = pipelines.map(send);
     cluster.hold('n1', 'n2');
     cluster.pump();
     answers.push(send([increment]));
     cluster.pump();
     cluster.releaseAll();
-    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-    return answers.map(shown);
+    return awaitReplies(cluster, answers);
   };
   return { cluster, key, ask, race, increment, remove: `SREM ${key} ${fields.slice(1).join(' ')}` };
 }

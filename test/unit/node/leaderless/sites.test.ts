@@ -7,18 +7,17 @@ import { EVENTS_METADATA_KEY } from '../../../../src/node/api/events.ts';
 import { type Message, TOPIC_CHANNEL } from '../../../../src/node/api/pubsub.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { SLOPPY_QUORUMS } from '../../../support/leaderless-policies.ts';
-import { PumpedCluster, textOf } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { textOf } from '../../../support/pumped-cluster.ts';
+import { awaitReplies, awaitReply, CommandCluster, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween, deliverOne } from '../../../support/pumped-faults.ts';
 import { elect, siteLeaderOf } from '../../../support/pumped-logs.ts';
 import { AvailableSites, eu, MultiSiteCluster, us } from '../../../support/pumped-sites.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 describe('an available key', () => {
   it('is read, written and updated without a message from another site, and then reaches all replicas', () => {
     const cluster = new AvailableSites();
     cluster.holdFrom(us);
-    const client = new PumpedClient(cluster, 'n5');
+    const client = cluster.client('n5');
     const replies = ['SET k v', 'GET k', 'HSET h f v', 'HGET h f', 'DBSIZE'].map((command) =>
       client.ask(command),
     );
@@ -35,7 +34,7 @@ describe('an available key', () => {
 
   it('crosses the inter-site link once for each site', () => {
     const cluster = new AvailableSites();
-    const client = new PumpedClient(cluster, 'n1');
+    const client = cluster.client('n1');
     const keys = Array.from({ length: 200 }, (_, at) => `key:${at}`);
     const value = 'v'.repeat(200);
     cluster.interSiteBytes = 0;
@@ -77,7 +76,7 @@ describe('an available key', () => {
     const cluster = new AvailableSites();
     const writer = siteLeaderOf(cluster, us, 'k');
     for (const to of cluster.outside(us)) cluster.hold(writer, to);
-    assert.equal(new PumpedClient(cluster, writer).ask('SET k v'), '+OK|');
+    assert.equal(cluster.client(writer).ask('SET k v'), '+OK|');
     cluster.kill(writer);
     advanceUntil(
       cluster,
@@ -105,7 +104,7 @@ describe('an available key', () => {
     const cluster = new AvailableSites();
     const key = cluster.keyOf('n1');
     cluster.hold(siteLeaderOf(cluster, us, key), 'n1');
-    new PumpedClient(cluster, 'n5').ask(`SET ${key} v`);
+    cluster.client('n5').ask(`SET ${key} v`);
     cluster.kill('n1');
     cluster.advance(20);
     assert.deepEqual(cluster.holders(key), cluster.outside(['n1']));
@@ -151,12 +150,11 @@ describe('a key with a home', () => {
       [':1', ':2', ':3'],
     );
     for (const id of us) cluster.hold(id, 'n1');
-    const answer = new PumpedClient(cluster, 'n1').send('INCR job:n');
+    const answer = cluster.client('n1').send('INCR job:n');
     cluster.pump();
     cluster.kill(siteLeaderOf(cluster, us, 'job:n'));
     cluster.releaseAll();
-    advanceUntil(cluster, () => !answer.pending);
-    assert.deepEqual([shown(answer), cluster.ask('n2', 'GET job:n')], [':4|', '$1|4']);
+    assert.deepEqual([awaitReply(cluster, answer), cluster.ask('n2', 'GET job:n')], [':4|', '$1|4']);
   });
 
   it('is taken over by the local site during an outage, unless its quorum is strict', () => {
@@ -196,12 +194,12 @@ describe('a key with a home', () => {
 
   it('fails a WATCH in another site only if it has changed, also after a delete', () => {
     const cluster = new AvailableSites();
-    const client = new PumpedClient(cluster, 'n1');
+    const client = cluster.client('n1');
     const exec = () => client.askAndWait('MULTI', 'SET only:k v', 'EXEC');
     for (const command of ['SET only:k v', 'DEL only:k', 'WATCH only:k']) client.askAndWait(command);
     assert.equal(exec(), '*1|+OK|');
     for (const command of ['DEL only:k', 'WATCH only:k']) client.askAndWait(command);
-    new PumpedClient(cluster, 'n4').askAndWait('SET only:k w', 'DEL only:k');
+    cluster.client('n4').askAndWait('SET only:k w', 'DEL only:k');
     assert.equal(exec(), '*-1|');
   });
 
@@ -209,7 +207,7 @@ describe('a key with a home', () => {
     const cluster = new AvailableSites();
     assert.equal(cluster.ask('n1', 'MSET job:a 1 lock:b 2 c 3'), '+OK');
     assert.equal(cluster.ask('n1', 'MGET job:a lock:b c'), '*3|$1|1|$1|2|$1|3');
-    const client = new PumpedClient(cluster, 'n1');
+    const client = cluster.client('n1');
     assert.match(client.askAndWait('MULTI', 'SET job:{t} 1', 'SET {t} 1', 'EXEC'), /must have the same home/);
     assert.deepEqual(cluster.holders('{t}'), []);
   });
@@ -276,14 +274,14 @@ it('CLUSTER NODES lists only the local site, and PUBLISH counts another without 
   const listed = (at: string) => cluster.ask(at, 'CLUSTER NODES').match(/ master /g)?.length ?? 0;
   assert.ok(listed('n4') <= 3);
   assert.match(cluster.ask('n4', 'CLUSTER INFO'), /cluster_known_nodes:3/);
-  new PumpedClient(cluster, 'n1').askAndWait('SUBSCRIBE news');
+  cluster.client('n1').askAndWait('SUBSCRIBE news');
   cluster.holdFrom(eu);
-  assert.equal(new PumpedClient(cluster, 'n4').ask('PUBLISH news x'), ':1|');
+  assert.equal(cluster.client('n4').ask('PUBLISH news x'), ':1|');
 });
 
 it('a cluster loses no increment while it becomes the first site', () => {
-  const cluster = new PumpedCluster({ updates: OPERATIONS });
-  const clients = cluster.ids.map((id) => new PumpedClient(cluster, id));
+  const cluster = new CommandCluster();
+  const clients = cluster.clients();
   const answers = clients.map((client) => client.send('INCR n'));
   cluster.node('n2').changeTopology({ kind: 'site', name: 'eu', role: 'full' }, assert.ifError);
   const isNamed = () =>
@@ -292,27 +290,26 @@ it('a cluster loses no increment while it becomes the first site', () => {
     );
   for (let step = 0; !isNamed(); step++) {
     assert.ok(step < 5000);
-    answers.push(new PumpedClient(cluster, cluster.ids[step % 3]!).send('INCR n'));
+    answers.push(cluster.client(cluster.ids[step % 3]!).send('INCR n'));
     cluster.advanceClocks(2);
     for (const id of cluster.ids) cluster.node(id).tick();
     cluster.endIterations();
     for (let frame = 0; frame < 6; frame++) deliverOne(cluster);
   }
-  advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-  assert.deepEqual(new Set(answers.map(shown)), new Set(answers.map((_, at) => `:${at + 1}|`)));
+  assert.deepEqual(new Set(awaitReplies(cluster, answers)), new Set(answers.map((_, at) => `:${at + 1}|`)));
 });
 
 it('a script that is in flight while the first site is named runs once', () => {
-  const cluster = new PumpedCluster({ updates: OPERATIONS });
+  const cluster = new CommandCluster();
   elect(cluster, 'n1', 'k');
   const script = "redis.call('INCR', KEYS[1]) return redis.call('INCR', 'undeclared')";
   cluster.hold('n3', 'n1');
-  const answer = new PumpedClient(cluster, 'n3').send(['EVAL', script, '1', 'k']);
+  const answer = cluster.client('n3').send(['EVAL', script, '1', 'k']);
   cluster.node('n2').changeTopology({ kind: 'site', name: 'eu', role: 'full' }, assert.ifError);
   cluster.advance(200);
   assert.ok(answer.pending && cluster.node('n1').topology.hasSites);
   cluster.releaseAll();
   advanceUntil(cluster, () => cluster.ids.every((id) => cluster.node(id).topology.phase === 'steady'));
   assert.equal(shown(answer), ':1|');
-  assert.equal(new PumpedClient(cluster, 'n2').askAndWait('MGET k undeclared'), '*2|$1|1|$1|1|');
+  assert.equal(cluster.client('n2').askAndWait('MGET k undeclared'), '*2|$1|1|$1|1|');
 });

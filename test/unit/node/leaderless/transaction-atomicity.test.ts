@@ -8,12 +8,12 @@ import { Node } from '../../../../src/node/node.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { encodeRow } from '../../../../src/rows/row.ts';
-import { PumpedCluster, type PumpedOptions, textBody } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { type PumpedOptions, textBody } from '../../../support/pumped-cluster.ts';
+import { CommandCluster, shown } from '../../../support/pumped-commands.ts';
 import { elect } from '../../../support/pumped-logs.ts';
 
 const newCluster = (options: PumpedOptions) =>
-  new PumpedCluster({ partitionCount: 16, updates: OPERATIONS, ...options });
+  new CommandCluster({ updates: OPERATIONS, partitionCount: 16, ...options });
 
 const oneCopy = { replicas: 1, policy: { r: 1, w: 1, strict: false, leaderless: true } };
 
@@ -31,7 +31,7 @@ describe('a transaction at the hint quota', () => {
         const keys = values.map((_, at) => `{${cluster.keyOf('n2')}}${at}`);
         cluster.kill('n2');
         cluster.pump();
-        const client = new PumpedClient(cluster, 'n1');
+        const client = cluster.client('n1');
         const reply = client.ask('MULTI', ...keys.map((key, at) => ['SET', key, values[at]!]), 'EXEC');
         assert.match(reply, isStored ? /OK/ : /TRYAGAIN/);
         cluster.restart('n2');
@@ -46,7 +46,7 @@ describe('a transaction at the hint quota', () => {
     const tag = `{${cluster.keyOf('n2')}}`;
     cluster.kill('n2');
     cluster.pump();
-    const client = new PumpedClient(cluster, 'n1');
+    const client = cluster.client('n1');
     assert.match(client.ask(['MSET', `${tag}1`, medium, `${tag}2`, medium]), /OK/);
     assert.match(client.ask(['MSET', `${tag}3`, small, `${tag}4`, small]), /TRYAGAIN/);
   });
@@ -57,7 +57,7 @@ describe('a transaction larger than a frame is sent in one', () => {
   const writes = (tag: string) => ['1', '2', '3', '4'].map((name) => ['SET', tag + name, value]);
 
   /** Collects the receiver of each of n1's frames that holds a value. */
-  function watchReceivers(cluster: PumpedCluster): string[] {
+  function watchReceivers(cluster: CommandCluster): string[] {
     const receivers: string[] = [];
     cluster.watch = (from, to, frame) => {
       if (from === 'n1' && frame.length > value.length) receivers.push(to);
@@ -69,7 +69,7 @@ describe('a transaction larger than a frame is sent in one', () => {
     const cluster = newCluster({ policy: 'PA/EL' });
     const tag = `{${cluster.keyOf('n1')}}`;
     const receivers = watchReceivers(cluster);
-    const reply = new PumpedClient(cluster, 'n1').ask('MULTI', ...writes(tag), `SADD ${tag}set 1`, 'EXEC');
+    const reply = cluster.client('n1').ask('MULTI', ...writes(tag), `SADD ${tag}set 1`, 'EXEC');
     assert.match(reply, /OK/);
     assert.deepEqual(receivers.sort(), ['n2', 'n3']);
   });
@@ -80,7 +80,7 @@ describe('a transaction larger than a frame is sent in one', () => {
     const tag = `{${cluster.keyOf('n1')}}`;
     const [, ...others] = cluster.table.preferenceList(slotOf(tag));
     for (const id of others) cluster.hold('n1', id);
-    const client = new PumpedClient(cluster, 'n1');
+    const client = cluster.client('n1');
     client.ask('MULTI', ...writes(tag));
     const answer = client.send('EXEC');
     cluster.pump();
@@ -97,7 +97,7 @@ describe('a transaction on keys with different write quorums', () => {
     const rules = [{ prefix: 'all', policy: { r: 1, w: 3, strict: false } }];
     const cluster = newCluster({ rules });
     const tag = `{${cluster.keyOf('n1')}}`;
-    const client = new PumpedClient(cluster, 'n1');
+    const client = cluster.client('n1');
     cluster.kill('n3');
     cluster.pump();
     assert.match(client.askAndWait('MULTI', `SET most${tag} 1`, `SET all${tag} 1`, 'EXEC'), /TRYAGAIN/);
@@ -108,7 +108,7 @@ describe('a transaction on keys with different write quorums', () => {
   it('is acknowledged only when the largest quorum is reached', () => {
     const cluster = newCluster({ rules: [{ prefix: 'all', policy: { r: 1, w: 3, strict: false } }] });
     elect(cluster, 'n1', 't');
-    const client = new PumpedClient(cluster, 'n1');
+    const client = cluster.client('n1');
     cluster.hold('n1', 'n3');
     client.ask('MULTI', 'SET most{t} 1', 'SET all{t} 1');
     const answer = client.send('EXEC');
@@ -131,7 +131,7 @@ describe('a transaction with a key that cannot be read', () => {
       }
       const rules = [{ prefix: '{t}all', policy: { r: 3, w: 2, strict: false } }];
       const cluster = newCluster({ rules, nodeClass: WithEvents });
-      const client = new PumpedClient(cluster, 'n1');
+      const client = cluster.client('n1');
       cluster.kill('n3');
       cluster.advance(100);
       assert.match(client.askAndWait('MULTI', 'SET {t}other 1', 'INCR {t}all', 'EXEC'), /TRYAGAIN/);
@@ -162,7 +162,7 @@ describe('a transaction that writes a key whose timestamp is too far ahead', () 
       };
       const row = encodeRow(rowKey, textBody('5'), event);
       for (const { storage } of cluster.machines.values()) storage.entries.set(rowKey, row);
-      assert.match(new PumpedClient(cluster, 'n1').ask(...commands), /^-TRYAGAIN .*too far ahead/);
+      assert.match(cluster.client('n1').ask(...commands), /^-TRYAGAIN .*too far ahead/);
       cluster.advance(100);
       for (const id of cluster.ids) assert.equal(cluster.stored(id, '{t}other'), undefined);
     });
@@ -174,9 +174,9 @@ describe('MSET of linearizable keys on a single node', () => {
     const cluster = newCluster({ nodes: 1, storageAutomatic: false });
     const { storage } = cluster.machine('n1');
     // This update keeps the slot busy, because its write does not complete.
-    new PumpedClient(cluster, 'n1').send('INCR {t}2');
+    cluster.client('n1').send('INCR {t}2');
     cluster.pump();
-    const mset = new PumpedClient(cluster, 'n1').send('MSET {t}1 a {t}2 b');
+    const mset = cluster.client('n1').send('MSET {t}1 a {t}2 b');
     cluster.advance(4000, 100);
     storage.automatic = true;
     while (storage.pending.length > 0) storage.complete();

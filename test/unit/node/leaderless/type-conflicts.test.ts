@@ -7,14 +7,14 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
 import { fakeServer } from '../../../support/fake-server.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 
 /** Longer than a write in flight can take. */
 const lateMs = NODE_LIMITS_DEFAULT.requestTimeoutMs + 2000;
 
 function begin(policy: PumpedOptions['policy'] = 'PA/EL') {
-  const cluster = new PumpedCluster({ policy, updates: OPERATIONS });
+  const cluster = new CommandCluster({ policy });
   const key = cluster.keyOf('n1');
   const write = (id: string, ...commands: string[]): void => {
     const { client } = fakeServer(cluster.node(id));

@@ -6,33 +6,27 @@ import { LARGE_BYTES } from '../../../../src/node/api/large-values.ts';
 import { Stream } from '../../../../src/node/logged/origin/stream.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { advanceUntil } from '../../../support/pumped-faults.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { awaitReplies, CommandCluster, shown } from '../../../support/pumped-commands.ts';
 import { elect } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const members = (from: number, to: number) =>
   Array.from({ length: to - from }, (_, at) => `${from + at}`.padStart(100, 'm'));
 
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
+  const cluster = new CommandCluster(options);
   elect(cluster, 'n1', 'a');
-  const [leader, follower] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
+  const [leader, follower] = [cluster.client('n1'), cluster.client('n2')];
   leader.askAndWait('MSET a 1 b 2');
   cluster.advance(100);
   /** Sends a pipeline to the follower, and returns its replies. */
-  const repliesOf = (...lines: string[]): string[] => {
-    const answers = lines.map((line) => follower.send(line));
-    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-    return answers.map(shown);
-  };
+  const repliesOf = (...lines: string[]): string[] => awaitReplies(cluster, follower.sendAll(lines));
   const transactions = () => cluster.node('n2').stats().updates;
   return { cluster, leader, follower, repliesOf, transactions };
 }
 
 /** Makes the follower's wall clock gain a millisecond with each reading. */
-function hasten(t: TestContext, cluster: PumpedCluster): void {
+function hasten(t: TestContext, cluster: CommandCluster): void {
   const { clock } = cluster.machine('n2');
   t.mock.method(clock, 'wall', () => clock.wallMs++);
 }
@@ -84,11 +78,8 @@ describe('reads of several keys behind a barrier', () => {
   it('share one request with the other reads of their iteration', (t) => {
     const { cluster } = begin();
     const { mock } = t.mock.method(Stream.prototype, 'add');
-    const answers = [['MGET a b'], ['GET a'], ['MULTI', 'GET b', 'PING', 'EXISTS a b', 'EXEC']].map(
-      (lines) => {
-        const client = new PumpedClient(cluster, 'n2');
-        return lines.map((line) => client.send(line)).at(-1)!;
-      },
+    const answers = [['MGET a b'], ['GET a'], ['MULTI', 'GET b', 'PING', 'EXISTS a b', 'EXEC']].map((lines) =>
+      cluster.client('n2').send(...lines),
     );
     cluster.pump();
     assert.deepEqual(answers.map(shown), ['*2|$1|1|$1|2|', '$1|1|', '*3|$1|2|+PONG|:2|']);
@@ -100,7 +91,7 @@ describe('reads of several keys behind a barrier', () => {
     const { cluster, leader, follower } = begin();
     cluster.hold('n1', 'n2');
     assert.equal(leader.askAndWait('MSET a 3 b 4'), '+OK|');
-    const other = new PumpedClient(cluster, 'n2');
+    const other = cluster.client('n2');
     for (const line of ['MULTI', 'GET a', 'GET b']) other.send(line);
     const answers = [follower.send('MGET a b'), other.send('EXEC')];
     cluster.pump();
@@ -241,7 +232,7 @@ describe('reads of several keys behind a barrier', () => {
 
   it('go to the next leader if this one dies', () => {
     const { cluster, follower } = begin();
-    const answer = ['MULTI', 'GET a', 'GET b', 'EXEC'].map((line) => follower.send(line))[3]!;
+    const answer = follower.sendAll(['MULTI', 'GET a', 'GET b', 'EXEC'])[3]!;
     cluster.endIteration('n2');
     cluster.kill('n1');
     cluster.advance(1000);

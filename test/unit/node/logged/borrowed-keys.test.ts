@@ -11,11 +11,10 @@ import { answerFetch, OwnerRows } from '../../../../src/node/logged/leader/wide/
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { type RowKey, rowKeyOf } from '../../../../src/rows/key.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { awaitReplies, awaitReply, CommandCluster, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil, freeze } from '../../../support/pumped-faults.ts';
 import { leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
 
@@ -24,12 +23,7 @@ const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
  * of the wide group, and has no replica of `far`.
  */
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({
-    nodes: 5,
-    updates: OPERATIONS,
-    ...options,
-  });
-  cluster.advance(50, 50);
+  const cluster = new CommandCluster({ nodes: 5, ...options }).settled(50, 50);
   const { layout, lane } = cluster.node('n1').groups.environment;
   const ownerOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
   const wideGroup = ownerOf(WIDE_SLOT);
@@ -39,7 +33,7 @@ function begin(options: PumpedOptions = {}) {
   const near = names.find((key) => ownerOf(slotOf(key)) === wideGroup)!;
   const stored = names.find((key) => isLedElsewhere(key) && isStored(key))!;
   const far = names.find((key) => isLedElsewhere(key) && !isStored(key))!;
-  const at = (id: string) => new PumpedClient(cluster, id);
+  const at = (id: string) => cluster.client(id);
   /** Returns a transaction that increments `near` and some other keys. */
   const increments = (...keys: string[]) => ['MULTI', ...[near, ...keys].map((key) => `INCR ${key}`), 'EXEC'];
   /** Makes the wide leader keep the partition of `far`. It changes no other key of that partition than `{far}kept`. */
@@ -172,8 +166,7 @@ describe('borrowed keys of other nodes', () => {
       cluster.release(wide, leaderOf(cluster, far)!);
       advanceUntil(cluster, () => overlay.get(rowKeyOf(far)) === undefined);
       fetches.mock.calls[0]!.arguments[2]!([old]);
-      advanceUntil(cluster, () => !answer.pending);
-      return shown(answer);
+      return awaitReply(cluster, answer);
     },
   );
 
@@ -209,10 +202,9 @@ describe('borrowed keys of other nodes', () => {
     const answers = [stored, `{${far}}a`].map((key, number) => {
       const client = at(wide);
       const lines = ['MULTI', `INCR {${near}}${number}`, `INCR ${key}`, 'EXEC'];
-      return lines.map((line) => client.send(line)).at(-1)!;
+      return client.send(...lines);
     });
-    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-    assert.deepEqual(answers.map(shown), ['*2|:1|:2|', '*2|:1|:11|']);
+    assert.deepEqual(awaitReplies(cluster, answers), ['*2|:1|:2|', '*2|:1|:11|']);
     assert.equal(runs.mock.callCount(), 2);
     cluster.finish();
   });

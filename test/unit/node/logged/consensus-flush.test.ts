@@ -189,8 +189,7 @@ describe('a flush under its own linearizable policy', () => {
 
 describe('a member that loses its disk during a flush', () => {
   it('neither undoes the flush nor loses a later write', () => {
-    const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: true } });
-    cluster.advance(3000, 100);
+    const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: true } }).settled(3000, 100);
     cluster.mustWrite('n1', 'count', '5');
     cluster.hold('n3', 'n2');
     const flush = cluster.flush('n2');

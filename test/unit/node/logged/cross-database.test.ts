@@ -3,15 +3,14 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { databasePrefix } from '../../../../src/ring/databases.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { CommandCluster, shown } from '../../../support/pumped-commands.ts';
 
 function begin(options: PumpedOptions) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
+  const cluster = new CommandCluster(options);
   cluster.syncIntervalMs = 1;
   cluster.advance(50);
-  return { cluster, at: (id: string) => new PumpedClient(cluster, id) };
+  return cluster;
 }
 
 const settings: readonly PumpedOptions[] = [
@@ -24,8 +23,8 @@ const settings: readonly PumpedOptions[] = [
 for (const options of [...settings, { nodes: 5, crossSlot: 'split' } as const]) {
   describe(`SELECT in a transaction, with ${JSON.stringify(options)}`, () => {
     it('applies to the later commands, also to those that are pipelined behind EXEC', () => {
-      const { cluster, at } = begin(options);
-      const client = at('n1');
+      const cluster = begin(options);
+      const client = cluster.client('n1');
       client.askAndWait('SET k zero');
       const lines = [
         'MULTI',
@@ -38,14 +37,14 @@ for (const options of [...settings, { nodes: 5, crossSlot: 'split' } as const]) 
         'SELECT 3',
         'EXEC',
       ];
-      const exec = lines.map((line) => client.send(line)).at(-1)!;
+      const exec = client.send(...lines);
       assert.equal(client.askAndWait('GET k'), '$6|three!|');
       assert.equal(shown(exec), '*7|+OK|+OK|-ERR DB index is out of range|:6|+OK|$4|zero|+OK|');
       cluster.finish();
     });
 
     it('applies to commands on all keys', () => {
-      const client = begin(options).at('n1');
+      const client = begin(options).client('n1');
       client.askAndWait('SET a 1', 'SELECT 3', 'SET b 1', 'SELECT 0');
       assert.equal(
         client.askAndWait('MULTI', 'SELECT 3', 'FLUSHDB', 'SELECT 0', 'KEYS *', 'EXEC'),
@@ -55,7 +54,7 @@ for (const options of [...settings, { nodes: 5, crossSlot: 'split' } as const]) 
     });
 
     it('has no effect if the transaction is discarded or aborted', () => {
-      const client = begin(options).at('n1');
+      const client = begin(options).client('n1');
       client.askAndWait('SET k zero');
       for (const end of [['DISCARD'], ['NONSENSE', 'EXEC'], ['EXEC now']])
         assert.equal(client.askAndWait('MULTI', 'SELECT 3', ...end, 'GET k'), '$4|zero|');
@@ -66,17 +65,17 @@ for (const options of [...settings, { nodes: 5, crossSlot: 'split' } as const]) 
 for (const options of settings) {
   describe(`several databases, with ${JSON.stringify(options)}`, () => {
     it('are watched together', () => {
-      const { at } = begin(options);
-      const client = at('n1');
+      const cluster = begin(options);
+      const client = cluster.client('n1');
       client.askAndWait('WATCH k');
-      at('n1').askAndWait('SET k changed');
+      cluster.client('n1').askAndWait('SET k changed');
       assert.equal(client.askAndWait('MULTI', 'SELECT 3', 'SET k v', 'EXEC'), '*-1|');
       assert.equal(client.askAndWait('GET k'), '$7|changed|');
       assert.equal(client.askAndWait('WATCH k', 'MULTI', 'SELECT 3', 'SET k v', 'EXEC'), '*2|+OK|+OK|');
     });
 
     it('are reached by a script, which leaves the connection in its own', () => {
-      const client = begin(options).at('n1');
+      const client = begin(options).client('n1');
       const script = `
         redis.call('RPUSH', KEYS[1], 'a', 'b')
         redis.call('MOVE', KEYS[1], 4)
@@ -88,7 +87,7 @@ for (const options of settings) {
     });
 
     it('are not reached through the internal prefix of a key', () => {
-      const client = begin(options).at('n1');
+      const client = begin(options).client('n1');
       const name = `'\\255${databasePrefix(3).slice(1)}k'`;
       for (const call of [`'GET', ${name}`, `'COPY', 'a', ${name}, 'DB', 0`])
         assert.match(client.askAndWait(['EVAL', `return redis.call(${call})`, '0']), /^-/);
@@ -97,8 +96,8 @@ for (const options of settings) {
 }
 
 it('MOVE is atomic: no reader finds the key in both databases or in neither', () => {
-  const { cluster, at } = begin({ nodes: 5 });
-  const mover = at('n1');
+  const cluster = begin({ nodes: 5 });
+  const mover = cluster.client('n1');
   const read = ['MULTI', 'SELECT 0', 'EXISTS k', 'SELECT 3', 'EXISTS k', 'EXEC'];
   mover.askAndWait('SET k v');
   for (let round = 0; round < 6; round++) {
@@ -107,8 +106,8 @@ it('MOVE is atomic: no reader finds the key in both databases or in neither', ()
     const moved = mover.send(`MOVE k ${to}`);
     const answers = [];
     for (let step = 0; step < 500 && moved.pending; step++) {
-      const reader = at(cluster.ids[step % 5]!);
-      answers.push(read.map((line) => reader.send(line)).at(-1)!);
+      const reader = cluster.client(cluster.ids[step % 5]!);
+      answers.push(reader.send(...read));
       cluster.endIterations();
       for (const sender of cluster.ids)
         for (const receiver of cluster.ids)
@@ -125,24 +124,25 @@ it('MOVE is atomic: no reader finds the key in both databases or in neither', ()
 
 describe('a node that restarts while a member is down', () => {
   function restarted() {
-    const { cluster, at } = begin({ nodes: 5 });
-    const versionOf = (id: string) => /redis_version:[\d.]+/.exec(at(id).askAndWait('INFO server'))![0];
+    const cluster = begin({ nodes: 5 });
+    const versionOf = (id: string) =>
+      /redis_version:[\d.]+/.exec(cluster.client(id).askAndWait('INFO server'))![0];
     const version = versionOf('n2');
     cluster.kill('n3');
     cluster.kill('n2');
     cluster.restart('n2');
     cluster.advance(8000, 50);
-    return { cluster, at, version, versionOf };
+    return { cluster, version, versionOf };
   }
 
   it('runs a MULTI over two databases as one transaction', (t) => {
-    const { cluster, at } = restarted();
+    const { cluster } = restarted();
     const update = t.mock.method(cluster.node('n2'), 'update');
     const both = ['MULTI', 'INCR a', 'SELECT 1', 'INCR a', 'SELECT 0', 'EXEC'];
-    assert.equal(at('n2').askAndWait(...both), '*4|:1|+OK|:1|+OK|');
+    assert.equal(cluster.client('n2').askAndWait(...both), '*4|:1|+OK|:1|+OK|');
     assert.equal(update.mock.callCount(), 1);
     // A transaction that is divided cannot watch a key.
-    assert.equal(at('n2').askAndWait('WATCH a', ...both), '*4|:2|+OK|:2|+OK|');
+    assert.equal(cluster.client('n2').askAndWait('WATCH a', ...both), '*4|:2|+OK|:2|+OK|');
   });
 
   it('reports the same Redis version as before', () => {

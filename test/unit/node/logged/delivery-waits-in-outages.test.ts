@@ -5,11 +5,10 @@ import { describe, it } from 'node:test';
 import type { Group } from '../../../../src/node/logged/layout.ts';
 import type { Policy } from '../../../../src/policy/policy.ts';
 import { beginLoans, type LoanFixture } from '../../../support/loans.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import type { PumpedCluster } from '../../../support/pumped-cluster.ts';
+import { CommandCluster, PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 import { elect } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const leaderlessQuorum: Policy = { r: 2, w: 2, strict: true, leaderless: true };
 const sloppyWriteAll: Policy = { r: 1, w: 3, strict: false, leaderless: true };
@@ -110,8 +109,7 @@ describe('with an owner that fills up after the commit', () => {
 describe('a node that restarts alone, with a checkpoint ahead of its applied entries and no loan', () => {
   function restartAlone(policy: Policy): PumpedCluster {
     const rules = [{ prefix: 'l:', policy }];
-    const cluster = new PumpedCluster({ rules, updates: OPERATIONS });
-    cluster.advance(50);
+    const cluster = new CommandCluster({ rules }).settled(50);
     elect(cluster, 'n1', 'big');
     const writer = new PumpedClient(cluster, 'n1');
     for (let count = 0; count < 4; count++) writer.askAndWait('INCR small');

@@ -4,11 +4,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { KIND_STRING, rowKind } from '../../../../src/rows/row.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 import { cutBetween } from '../../../support/pumped-faults.ts';
 import { AvailableSites, us } from '../../../support/pumped-sites.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const renewals = ['EXPIRE % 500', 'PEXPIRE % 500000', 'PERSIST %', 'GETEX % EX 500', 'GETEX % PERSIST'];
 /** Each change, and the reply to GET afterwards. */
@@ -23,13 +21,13 @@ const cases = renewals.flatMap((renewal) =>
 );
 
 function ask(
-  cluster: PumpedCluster,
+  cluster: CommandCluster,
   at: string,
   command: string,
   key: string,
   mayLackReplica = false,
 ): string {
-  const reply = new PumpedClient(cluster, at).askAndWait(command.replace('%', key));
+  const reply = cluster.client(at).askAndWait(command.replace('%', key));
   assert.doesNotMatch(
     reply,
     mayLackReplica ? /^-(?!TRYAGAIN this command depends)/ : /^-/,
@@ -39,7 +37,7 @@ function ask(
 }
 
 /** Sets a key for each case, and returns functions that run the commands of all cases at a node. */
-function prepare(cluster: PumpedCluster) {
+function prepare(cluster: CommandCluster) {
   const run = (
     at: string,
     commandOf: (each: (typeof cases)[number]) => string,
@@ -63,7 +61,7 @@ function prepare(cluster: PumpedCluster) {
   return { run, assertChanged };
 }
 
-function heal(cluster: PumpedCluster, milliseconds = 12_000): void {
+function heal(cluster: CommandCluster, milliseconds = 12_000): void {
   cluster.healAll();
   cluster.advance(milliseconds, 50);
 }
@@ -110,17 +108,15 @@ describe('between sites', () => {
 });
 
 describe('in one site with a network partition', () => {
-  function partitioned(options: ConstructorParameters<typeof PumpedCluster>[0] = {}) {
+  function partitioned(options: ConstructorParameters<typeof CommandCluster>[0] = {}) {
     const limits = { horizonMarginMs: 8000 };
-    const cluster = new PumpedCluster({
+    const cluster = new CommandCluster({
       policy: 'PA/EC',
       nodes: 5,
       partitionCount: 8,
-      updates: OPERATIONS,
       limits,
       ...options,
-    });
-    cluster.advance(11_000, 50);
+    }).settled(11_000, 50);
     const prepared = prepare(cluster);
     for (const id of ['n4', 'n5']) cutBetween(cluster, id, 'n1', 'n2', 'n3');
     cluster.advance(5000, 50);

@@ -5,12 +5,11 @@ import { describe, it } from 'node:test';
 import { bytesOf } from '../../../../src/base/bytes.ts';
 import { CROSS_SLOT_METADATA_KEY } from '../../../../src/node/api/options.ts';
 import { WIDE_KEY } from '../../../../src/ring/slots.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { CommandCluster, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 import { leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
 import { eu, MultiSiteCluster, us } from '../../../support/pumped-sites.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 interface Workload {
   readonly given: readonly string[];
@@ -56,9 +55,9 @@ const untagged: Workload = {
 };
 
 /** Starts the workers one after the other, each at the next node. */
-function begin(cluster: PumpedCluster, key: string, { given, workers, add }: Workload, ids = cluster.ids) {
-  const producer = new PumpedClient(cluster, ids[1]!);
-  const clients = workers.map((_, at) => new PumpedClient(cluster, ids[at % ids.length]!));
+function begin(cluster: CommandCluster, key: string, { given, workers, add }: Workload, ids = cluster.ids) {
+  const producer = cluster.client(ids[1]!);
+  const clients = workers.map((_, at) => cluster.client(ids[at % ids.length]!));
   const ask = (line: string): string => producer.askAndWait(line.replaceAll('@', key));
   const block = (at: number) => {
     const id = `${key} ${Math.floor(cluster.node(ids[0]!).wall()) * 1000}`;
@@ -90,10 +89,8 @@ const clusters: Record<string, PumpedOptions> = {
   'three sites': { nodes: 6, sites: ['a', 'a', 'b', 'b', 'c', 'c'] },
 };
 
-function clusterOf(options: PumpedOptions): PumpedCluster {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', ...options });
-  cluster.advance(200);
-  return cluster;
+function clusterOf(options: PumpedOptions): CommandCluster {
+  return new CommandCluster({ crossSlot: 'atomic', ...options }).settled(200);
 }
 
 describe('workers get jobs in the order in which they began to wait', () => {
@@ -152,7 +149,7 @@ for (const cause of ['its workers of several groups have left', 'the mode has be
 
 it('a worker that began to wait while the home of its key was away shares no element with a pop at home', () => {
   const cluster = new MultiSiteCluster();
-  const [worker, home] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n4')];
+  const [worker, home] = [cluster.client('n1'), cluster.client('n4')];
   const run = (ms: number): void => {
     for (let left = ms; left > 0; left -= 100) {
       cluster.advance(100, 50);

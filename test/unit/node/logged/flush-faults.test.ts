@@ -16,8 +16,8 @@ import { TIMESTAMP_NONE } from '../../../../src/rows/row.ts';
 import { MovingPartitionCluster } from '../../../support/moving-partition.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedCluster, updatesForTests } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { type PumpedCluster, updatesForTests } from '../../../support/pumped-cluster.ts';
+import { awaitReply, CommandCluster, PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import {
   advanceUntil,
   deliverAll,
@@ -27,16 +27,13 @@ import {
   replyOf,
 } from '../../../support/pumped-faults.ts';
 import { elect, leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const keys = Array.from({ length: 8 }, (_, at) => `key${at}`);
 const setAll = `MSET ${keys.map((key) => `${key} old`).join(' ')}`;
 const reload = ['MULTI', 'FLUSHDB', 'MSET key0 new key1 new key2 new', 'EXEC'];
 
 function begin(nodes: number, options: PumpedOptions = {}): PumpedCluster {
-  const cluster = new PumpedCluster({ nodes, partitionCount: 8, updates: OPERATIONS, ...options });
-  cluster.advance(3000, 100);
-  return cluster;
+  return new CommandCluster({ nodes, partitionCount: 8, ...options }).settled(3000, 100);
 }
 
 /** Runs a scenario on the product, where it must return `expected`, and on a mutant, where it must not. */
@@ -84,7 +81,7 @@ for (const [nodes, name, lines] of [
           const reader = cluster.ids.findLast((id) => id !== leaderOf(cluster, ''))!;
           holdAll(cluster);
           const origin = new PumpedClient(cluster, 'n1');
-          const answer = lines.map((line) => origin.send(line)).at(-1)!;
+          const answer = origin.send(...lines);
           for (let step = 0; step < steps; step++) if (!deliverOne(cluster)) cluster.advance(1, 1);
           isAnswered = !answer.pending;
           const end = begun(cluster);
@@ -178,9 +175,7 @@ describe('a snapshot', () => {
         assert.ok(steps < 50, 'the reload is answered');
         client.askAndWait('FLUSHALL', setAll);
         holdAll(cluster);
-        const answer = ['MULTI', 'FLUSHDB', 'MSET a 1 b 2 c 3', 'EXEC']
-          .map((line) => client.send(line))
-          .at(-1)!;
+        const answer = client.send('MULTI', 'FLUSHDB', 'MSET a 1 b 2 c 3', 'EXEC');
         for (let step = 0; step < steps; step++) deliverOne(cluster);
         isAnswered = !answer.pending;
         let size = 0;
@@ -271,7 +266,7 @@ describe('a listing outside a transaction', () => {
       );
       holdAll(cluster);
       for (let round = 0; round < 4; round++) {
-        const answer = ['MULTI', 'FLUSHDB', setAll, 'EXEC'].map((line) => writer.send(line)).at(-1)!;
+        const answer = writer.send('MULTI', 'FLUSHDB', setAll, 'EXEC');
         const unanswered = new Set(readers);
         for (let step = 0; unanswered.size > 0; step++) {
           assert.ok(step < 5000, 'the reload and the listings are answered');
@@ -324,12 +319,11 @@ describe('a listing in a transaction agrees with its commands', () => {
     for (let steps = 0; steps < 14; steps++) {
       client.askAndWait('SET key old PX 3');
       holdAll(cluster);
-      const answer = ['MULTI', 'SET key new', 'DBSIZE', 'EXEC'].map((line) => client.send(line)).at(-1)!;
+      const answer = client.send('MULTI', 'SET key new', 'DBSIZE', 'EXEC');
       for (let step = 0; step < steps; step++) deliverOne(cluster);
       cluster.advanceClocks(5);
       cluster.releaseAll();
-      advanceUntil(cluster, () => !answer.pending);
-      assert.equal(shown(answer), '*2|+OK|:1|', `after ${steps} frames`);
+      assert.equal(awaitReply(cluster, answer), '*2|+OK|:1|', `after ${steps} frames`);
     }
   });
 
@@ -362,7 +356,7 @@ describe('a count of five nodes, while other clients rename keys', () => {
       let moves = 0;
       holdAll(cluster);
       for (let round = 0; round < 16; round++) {
-        const answer = lines.map((line) => counter.send(line)).at(-1)!;
+        const answer = counter.send(...lines);
         for (let step = 0; answer.pending; step++) {
           assert.ok(step < 5000, 'the count is answered');
           for (const mover of movers.filter((each) => !each.answer.pending && moves < 16 * (round + 1))) {

@@ -3,15 +3,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { advanceUntil } from '../../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { awaitReply, CommandCluster, type PumpedClient, shown } from '../../../support/pumped-commands.ts';
 
 function begin(nodes: number, database: number, options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ nodes, partitionCount: 8, updates: OPERATIONS, ...options });
-  cluster.advance(3000, 100);
-  const clients = cluster.ids.map((id) => new PumpedClient(cluster, id));
+  const cluster = new CommandCluster({ nodes, partitionCount: 8, ...options }).settled(3000, 100);
+  const clients = cluster.clients();
   for (const client of clients) client.ask(`SELECT ${database}`);
   return { cluster, clients, client: clients.at(-1)!, other: clients[0]! };
 }
@@ -75,7 +71,7 @@ for (const [nodes, database] of [
         cluster.restart(id);
       }
       cluster.advance(3000, 100);
-      const reader = new PumpedClient(cluster, 'n1');
+      const reader = cluster.client('n1');
       const asked = ['SMISMEMBER', 'set', ...['old', 'both', 'new'].flatMap((name) => members(name, 1))];
       assert.equal(reader.askAndWait(`SELECT ${database}`, asked), '*3|:0|:1|:1|');
       assert.equal(reader.askAndWait('SCARD set'), ':700|');
@@ -83,7 +79,7 @@ for (const [nodes, database] of [
 
     it('is not flushed after a watched key has changed, and its flush is a change for other watchers', () => {
       const { cluster, client } = begin(nodes, database);
-      const other = new PumpedClient(cluster, 'n1');
+      const other = cluster.client('n1');
       client.askAndWait('MSET a 1 b 2', 'WATCH a');
       other.askAndWait(`SELECT ${database}`, 'INCR a', 'WATCH b');
       assert.equal(exec(client, 'FLUSHDB', 'SET c 3'), '*-1|');
@@ -96,7 +92,7 @@ for (const [nodes, database] of [
 
     it('aborts a WATCH of an absent key that was created and then flushed', () => {
       const { cluster, client } = begin(nodes, database);
-      const other = new PumpedClient(cluster, 'n1');
+      const other = cluster.client('n1');
       client.askAndWait('WATCH a');
       other.askAndWait(`SELECT ${database}`, 'SET a 1');
       assert.equal(client.askAndWait('GET a'), '$1|1|');
@@ -112,13 +108,15 @@ for (const [nodes, database] of [
 
     it('serves a blocked client only what is pushed after the flush', () => {
       const { cluster, client } = begin(nodes, database);
-      const waiter = new PumpedClient(cluster, 'n1');
+      const waiter = cluster.client('n1');
       waiter.askAndWait(`SELECT ${database}`, 'RPUSH {q}to old');
       const moved = waiter.send('BLMOVE {q}from {q}to LEFT RIGHT 0');
       cluster.advance(50);
       exec(client, 'RPUSH {q}from early', 'FLUSHDB', 'RPUSH {q}from late');
-      advanceUntil(cluster, () => !moved.pending);
-      assert.deepEqual([shown(moved), client.askAndWait('LRANGE {q}to 0 -1')], ['$4|late|', '*1|$4|late|']);
+      assert.deepEqual(
+        [awaitReply(cluster, moved), client.askAndWait('LRANGE {q}to 0 -1')],
+        ['$4|late|', '*1|$4|late|'],
+      );
     });
 
     it('keeps the other databases, unless the command is FLUSHALL', () => {
@@ -189,14 +187,14 @@ describe('a transaction with a flush', () => {
     cluster.kill('n5');
     cluster.restart('n5');
     cluster.advance(8000, 100);
-    const client = new PumpedClient(cluster, 'n5');
+    const client = cluster.client('n5');
     client.askAndWait('MSET a 1 b 2');
     assert.equal(exec(client, 'FLUSHDB', 'SET c 3', 'DBSIZE'), '*3|+OK|+OK|:1|');
   });
 
   it('is never half visible at a single node, which reads without its log', () => {
     const { cluster, client } = begin(1, 0);
-    const reader = new PumpedClient(cluster, 'n1');
+    const reader = cluster.client('n1');
     client.askAndWait('SET a old');
     const { storage } = cluster.machine('n1');
     storage.automatic = false;

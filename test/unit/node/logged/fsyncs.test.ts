@@ -21,8 +21,7 @@ class Fixture {
   #count = 0;
 
   constructor(options: PumpedOptions = {}) {
-    const cluster = new GrayCluster({ updates: OPERATIONS, ...options });
-    cluster.advance(3000, 50);
+    const cluster = new GrayCluster({ updates: OPERATIONS, ...options }).settled(3000, 50);
     this.cluster = cluster;
     this.leader = leaderOf(cluster, key)!;
     this.followers = cluster.ids.filter((id) => id !== this.leader);

@@ -14,7 +14,7 @@ import type { Topology } from '../../../../src/topology/topology.ts';
 import { writeTopology } from '../../../../src/wire/topology-messages.ts';
 import { MovingPartitionCluster } from '../../../support/moving-partition.ts';
 import { PumpedCluster, textOf } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { awaitReplies, awaitReply, PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil, cutBetween, deliverOne } from '../../../support/pumped-faults.ts';
 import { elect, leaderOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
@@ -26,8 +26,7 @@ const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
 /** Five nodes in `copy`, while node `id` gains weight. Each key is listed with its group, and with the one that it moves to. */
 function copying(id = 'n2') {
   const topology = (first: Topology) => beginCopy(first, { kind: 'weight', id, weight: 3 });
-  const cluster = new PumpedCluster({ ...options, nodes: 5, partitionCount: 16, topology });
-  cluster.advance(50, 50);
+  const cluster = new PumpedCluster({ ...options, nodes: 5, partitionCount: 16, topology }).settled(50, 50);
   const { layout, lane } = cluster.node('n1').groups.environment;
   const keys = names.map((key) => {
     const plan = lane('cluster').plans.of(slotOf(key));
@@ -49,7 +48,7 @@ describe('a moving partition', () => {
     const endIteration = cluster.endIteration.bind(cluster);
     cluster.endIteration = (id) => {
       if (id === leader && cluster.node(id).topology.phase === 'switch')
-        answer ??= ['MULTI', `INCR ${near}`, `INCR ${far}`, 'EXEC'].map((line) => client.send(line)).at(-1);
+        answer ??= client.send('MULTI', `INCR ${near}`, `INCR ${far}`, 'EXEC');
       return endIteration(id);
     };
     advanceUntil(cluster, () => answer?.pending === false);
@@ -69,8 +68,7 @@ describe('a moving partition', () => {
     for (let count = 2; cluster.node(leader).topology.phase === 'copy'; count++) {
       const answer = client.send(`EVAL ${script} 2 ${near} ${far}`);
       cluster.advance(50, 50);
-      advanceUntil(cluster, () => !answer.pending, 500);
-      assert.deepEqual([shown(answer), count < 100], [`:${count}|`, true]);
+      assert.deepEqual([awaitReply(cluster, answer, 500), count < 100], [`:${count}|`, true]);
     }
     cluster.finish();
   });
@@ -93,8 +91,7 @@ describe('a moving partition', () => {
     cluster.pump();
     writer.askAndWait(`MSET ${moving.key} 2 ${staying.key} 2`);
     cluster.releaseAll();
-    advanceUntil(cluster, () => !read.pending);
-    assert.match(shown(read), /^\*2\|\$1\|(\d)\|\$1\|\1\|$/);
+    assert.match(awaitReply(cluster, read), /^\*2\|\$1\|(\d)\|\$1\|\1\|$/);
     cluster.finish();
   });
 
@@ -118,7 +115,7 @@ describe('a moving partition', () => {
     advanceUntil(cluster, () => cluster.ids.every((id) => cluster.node(id).topology.phase === 'switch'));
     cluster.advance(100);
     cluster.hold(leader, owner);
-    const exec = ['MULTI', `INCR ${near}`, `INCR ${key}`, 'EXEC'].map((line) => client.send(line)).at(-1)!;
+    const exec = client.send('MULTI', `INCR ${near}`, `INCR ${key}`, 'EXEC');
     cluster.pump();
     const { length } = cluster.waiting(leader, owner);
     // The copy of the increment queues behind that of another key.
@@ -129,8 +126,7 @@ describe('a moving partition', () => {
     storage.automatic = true;
     storage.complete();
     cluster.releaseAll();
-    advanceUntil(cluster, () => !exec.pending);
-    assert.equal(shown(exec), '*2|:1|:3|');
+    assert.equal(awaitReply(cluster, exec), '*2|:1|:3|');
   });
 });
 
@@ -216,8 +212,8 @@ describe('a read between two writes of a pipeline', () => {
     const client = new PumpedClient(cluster, 'n4');
     client.askAndWait('SET key 0');
     // The commands queue behind EXEC, and then start together.
-    const exec = ['MULTI', 'INCR key', 'EXEC'].map((line) => client.send(line)).at(-1)!;
-    const answers = ['SET key 1', 'GET key', 'SET key 2'].map((line) => client.send(line));
+    const exec = client.send('MULTI', 'INCR key', 'EXEC');
+    const answers = client.sendAll(['SET key 1', 'GET key', 'SET key 2']);
     while (exec.pending) assert.ok(deliverOne(cluster));
     cluster.hold('n1', 'n4');
     cluster.pump();
@@ -226,8 +222,7 @@ describe('a read between two writes of a pipeline', () => {
     cluster.advance(10);
     cluster.learn(2, 'n4');
     cluster.releaseAll();
-    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-    assert.deepEqual(answers.map(shown), ['+OK|', '$1|1|', '+OK|']);
+    assert.deepEqual(awaitReplies(cluster, answers), ['+OK|', '$1|1|', '+OK|']);
   });
 
   it('does not fall back to plain quorums, which may have the second', () => {

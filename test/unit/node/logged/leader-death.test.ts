@@ -2,11 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { CommandCluster, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil, deliverOne } from '../../../support/pumped-faults.ts';
 import { elect, leaderOf } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 interface Case {
   /** `@` stands for a hash tag. */
@@ -45,10 +43,10 @@ for (const [policy, origin, role] of [
   describe(`under ${policy}, with an origin that is ${role}, a leader crash at any step leaves exactly one execution of`, () => {
     for (const [name, { given, commands, reply, effect, messages = 0 }] of Object.entries(cases)) {
       it(name, () => {
-        const cluster = new PumpedCluster({ nodes: 4, policy, updates: OPERATIONS, durability: 'interval' });
+        const cluster = new CommandCluster({ nodes: 4, policy, durability: 'interval' });
         const tag = `{${cluster.keyOf('n1', 'n2', 'n3')}}`;
-        const client = new PumpedClient(cluster, origin);
-        const subscriber = new PumpedClient(cluster, 'n3');
+        const client = cluster.client(origin);
+        const subscriber = cluster.client('n3');
         subscriber.ask('SUBSCRIBE news');
         let frames = 0;
         for (let isAnswered = false; !isAnswered; frames++) {

@@ -16,8 +16,7 @@ const key = 'counter';
 
 /** Three nodes, of which n1 leads. */
 function begin() {
-  const cluster = new GrayCluster({ partitionCount: 16 });
-  cluster.advance(1500, 50);
+  const cluster = new GrayCluster({ partitionCount: 16 }).settled(1500, 50);
   elect(cluster, 'n1', key);
   const increment = (id: string) => replyOf(cluster, cluster.update(id, key, 'incr'));
   increment('n2');
@@ -128,8 +127,10 @@ describe('the last change of leader', () => {
     ['site', ['eu', 'eu', 'us', 'us', 'ap']],
   ] as const) {
     it(`is "${reason}" when the preferred member gets a group back`, () => {
-      const cluster = new PumpedCluster({ nodes: 5, partitionCount: 16, ...(sites && { sites }) });
-      cluster.advance(1500, 50);
+      const cluster = new PumpedCluster({ nodes: 5, partitionCount: 16, ...(sites && { sites }) }).settled(
+        1500,
+        50,
+      );
       const own = cluster.keyOf('n1');
       const { group } = replicaOf(cluster, 'n1', own);
       const [preferred = ''] = group.candidates;

@@ -4,18 +4,17 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../../src/policy/policy.ts';
 import { beginLoans } from '../../../support/loans.ts';
-import { PumpedCluster, textOf } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { textOf } from '../../../support/pumped-cluster.ts';
+import { CommandCluster, PumpedClient } from '../../../support/pumped-commands.ts';
 import { outcomeOf } from '../../../support/pumped-faults.ts';
 import { elect } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const leaderless: Policy = { r: 2, w: 2, strict: true, leaderless: true };
 const rules = [{ prefix: 'l:', policy: leaderless }];
 
 /** n1 leads the only group. The leaderless `key` has the acknowledged value `new`, but `old` at the replica `stale`. */
 function begin(stale: string) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, rules });
+  const cluster = new CommandCluster({ rules });
   const key = `l:{${cluster.keyOf('n3')}}`;
   elect(cluster, 'n1', 'logged');
   cluster.mustWrite('n1', 'logged', '1');

@@ -3,15 +3,13 @@
 import assert from 'node:assert/strict';
 import { describe, it, type TestContext } from 'node:test';
 import { Collection } from '../../../../src/rows/collection.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 import { elect } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const members = (count: number): string[] => Array.from({ length: count }, (_, at) => `m${at}`);
 
 /** Makes each lookup in a collection take a microsecond, and returns the longest time for which `work` has blocked a node. */
-function longestBlockMs(t: TestContext, cluster: PumpedCluster, work: () => void): number {
+function longestBlockMs(t: TestContext, cluster: CommandCluster, work: () => void): number {
   const machines = [...cluster.machines.values()];
   const { entryOf } = Collection.prototype;
   let lookups = 0;
@@ -44,9 +42,9 @@ describe('a read of several keys', () => {
     ['a transaction', 16, 8],
   ] as const) {
     it(`does not block its node if it takes long: ${title}`, (t) => {
-      const cluster = new PumpedCluster({ updates: OPERATIONS });
+      const cluster = new CommandCluster();
       elect(cluster, 'n1', 'a');
-      const leader = new PumpedClient(cluster, 'n1');
+      const leader = cluster.client('n1');
       const keys = Array.from({ length: keyCount }, (_, at) => `set${at}`);
       for (const key of keys) leader.askAndWait(['SADD', key, ...members(3000)]);
       cluster.advance(100);

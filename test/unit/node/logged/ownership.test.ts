@@ -6,9 +6,7 @@ import { AwaitedLoans } from '../../../../src/node/logged/leader/wide/awaited-lo
 import { Borrower } from '../../../../src/node/logged/leader/wide/borrower.ts';
 import { Lender } from '../../../../src/node/logged/leader/wide/lender.ts';
 import { beginLoans } from '../../../support/loans.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { CommandCluster, PumpedClient } from '../../../support/pumped-commands.ts';
 
 /** Returns a function that lists the methods and getters of the classes of loans that have been called since. */
 function watchLoans(t: TestContext): () => string[] {
@@ -27,7 +25,7 @@ function watchLoans(t: TestContext): () => string[] {
 describe('the code of loans', () => {
   it('is not called for the writes of three nodes', (t) => {
     const called = watchLoans(t);
-    const cluster = new PumpedCluster({ nodes: 3, updates: OPERATIONS });
+    const cluster = new CommandCluster({ nodes: 3 });
     for (const id of cluster.ids) {
       const client = new PumpedClient(cluster, id);
       assert.equal(client.askAndWait('SET a 1'), '+OK|');

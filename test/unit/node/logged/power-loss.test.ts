@@ -7,10 +7,9 @@ import { WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import type { ManualStorage } from '../../../support/manual-storage.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
-import { PumpedCluster, textOf } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { textOf } from '../../../support/pumped-cluster.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 /** The processes of one machine. Each is the only member of its group. */
 const ids = ['a', 'a~2'];
@@ -26,7 +25,7 @@ function losingOnlyTails(base: typeof Node): typeof Node {
 }
 
 /** Restarts all nodes with the entries that their disks have synced. */
-function losePower(cluster: PumpedCluster, synced: ReadonlyMap<string, ManualStorage['entries']>): void {
+function losePower(cluster: CommandCluster, synced: ReadonlyMap<string, ManualStorage['entries']>): void {
   for (const [id, kept] of synced) {
     cluster.kill(id);
     const { entries } = cluster.machine(id).storage;
@@ -42,15 +41,14 @@ function losePower(cluster: PumpedCluster, synced: ReadonlyMap<string, ManualSto
  * @returns both values, after a further append to each
  */
 function afterPowerLoss(syncs: readonly string[], base: typeof Node = Node): string[] {
-  const cluster = new PumpedCluster({
+  const cluster = new CommandCluster({
     ids,
     partitionCount: 8,
-    updates: OPERATIONS,
     durability: 'interval',
     nodeClass: losingOnlyTails(base),
   });
   const keys = ids.map((id) => cluster.keyOf(id));
-  const client = new PumpedClient(cluster, 'a');
+  const client = cluster.client('a');
   for (const key of keys) client.askAndWait(`SET ${key} old`);
   cluster.syncIntervalMs = Number.POSITIVE_INFINITY;
   const synced = new Map(ids.map((id) => [id, new Map(cluster.machine(id).storage.entries)]));
@@ -63,7 +61,7 @@ function afterPowerLoss(syncs: readonly string[], base: typeof Node = Node): str
     cluster.advance(30);
   }
   losePower(cluster, synced);
-  const reader = new PumpedClient(cluster, 'a~2');
+  const reader = cluster.client('a~2');
   for (const key of keys.toReversed()) assert.match(reader.askAndWait(`APPEND ${key} +later`), /^:/);
   cluster.advance(500, 20);
   return keys.map((key) => reader.askAndWait(`GET ${key}`).split('|')[1]!);
@@ -96,10 +94,9 @@ describe('a power loss of one machine with two processes', () => {
 });
 
 it('keeps all of a transaction in continued entries, whose first fsync began before the last was stored', () => {
-  const cluster = new PumpedCluster({
+  const cluster = new CommandCluster({
     nodes: 5,
     partitionCount: 8,
-    updates: OPERATIONS,
     durability: 'interval',
     nodeClass: losingOnlyTails(Node),
   });
@@ -107,7 +104,7 @@ it('keeps all of a transaction in continued entries, whose first fsync began bef
   const own = cluster.keyOf(...wide);
   // The fsync of its leader does not cover the wide group's log.
   const borrowed = cluster.keyOf(cluster.ids.find((id) => !wide.includes(id))!);
-  const client = new PumpedClient(cluster, wide[0]!);
+  const client = cluster.client(wide[0]!);
   client.askAndWait(`MSET ${own} old ${borrowed} old`);
   client.askAndWait(`SETRANGE {${own}}large 250000 v`);
   cluster.advance(1000, 20);
@@ -137,6 +134,6 @@ it('keeps all of a transaction in continued entries, whose first fsync began bef
   });
   losePower(cluster, synced);
   cluster.advance(500, 20);
-  const reader = new PumpedClient(cluster, wide[0]!);
+  const reader = cluster.client(wide[0]!);
   assert.equal(reader.askAndWait(`MGET ${own} ${borrowed}`), '*2|$3|new|$3|new|');
 });

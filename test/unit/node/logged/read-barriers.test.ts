@@ -16,21 +16,19 @@ import {
 } from '../../../../src/node/logged/row-lookups.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { CommandCluster, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil, freeze } from '../../../support/pumped-faults.ts';
 import { leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
-  const at = (id: string) => new PumpedClient(cluster, id);
+  const cluster = new CommandCluster(options);
   const keys = Array.from({ length: 40 }, (_, index) => `key${index}`);
-  for (const client of cluster.ids.map(at)) for (const key of keys) client.askAndWait(`SET ${key} ${key}`);
+  for (const client of cluster.clients()) for (const key of keys) client.askAndWait(`SET ${key} ${key}`);
   cluster.advance(100);
   const leader = leaderOf(cluster, 'key0')!;
   const follower = cluster.ids.find((id) => id !== leader)!;
-  return { cluster, at, keys, leader, follower };
+  return { cluster, keys, leader, follower };
 }
 
 /** Returns a function that counts the requests which have entered a stream since this call. */
@@ -43,22 +41,22 @@ const bulk = (text: string) => `$${text.length}|${text}|`;
 
 describe('a read barrier', () => {
   it('does not add its wait to the timeout of its reads', (t) => {
-    const { cluster, at, follower } = begin({ limits: { requestTimeoutMs: 800 } });
+    const { cluster, follower } = begin({ limits: { requestTimeoutMs: 800 } });
     t.mock.method(Stream.prototype, 'run', () => {});
-    const answer = at(follower).send('GET key0');
+    const answer = cluster.client(follower).send('GET key0');
     const elapsedMs = advanceUntil(cluster, () => !answer.pending);
     assert.match(shown(answer), /^-TRYAGAIN/);
     assert.ok(elapsedMs >= 800 && elapsedMs <= 840, `${elapsedMs} ms`);
   });
 
   it('is the only request of all reads of an iteration', (t) => {
-    const { cluster, at, keys, follower } = begin();
-    at(follower).askAndWait('HSET hash field value');
+    const { cluster, keys, follower } = begin();
+    cluster.client(follower).askAndWait('HSET hash field value');
     const requests = countRequests(t);
-    const pipelined = at(follower);
+    const pipelined = cluster.client(follower);
     const gets = keys.map((key) => pipelined.send(`GET ${key}`));
     const others = ['HGET hash field', 'STRLEN key10', 'GET absent', 'GET hash'].map((line) =>
-      at(follower).send(line),
+      cluster.client(follower).send(line),
     );
     cluster.pump();
     assert.deepEqual(gets.map(shown), keys.map(bulk));
@@ -69,11 +67,11 @@ describe('a read barrier', () => {
   });
 
   it('takes no read that arrives after its question has left', (t) => {
-    const { cluster, at, follower } = begin();
+    const { cluster, follower } = begin();
     const requests = countRequests(t);
-    const first = at(follower).send('GET key0');
+    const first = cluster.client(follower).send('GET key0');
     cluster.endIteration(follower);
-    const second = at(follower).send('GET key1');
+    const second = cluster.client(follower).send('GET key1');
     cluster.pump();
     assert.deepEqual([first, second].map(shown), [bulk('key0'), bulk('key1')]);
     assert.equal(requests(), 2);
@@ -81,10 +79,10 @@ describe('a read barrier', () => {
   });
 
   it('keeps the reads of a connection ahead of its later commands', () => {
-    const { cluster, at, follower } = begin();
-    const client = at(follower);
+    const { cluster, follower } = begin();
+    const client = cluster.client(follower);
     const lines = ['GET key0', 'SET key0 new', 'GET key0', 'SELECT 1', 'GET key0', 'NONSENSE', 'GET key0'];
-    const answers = lines.map((line) => client.send(line));
+    const answers = client.sendAll(lines);
     cluster.pump();
     assert.deepEqual(
       answers.map((answer) => shown(answer).slice(0, 8)),
@@ -94,12 +92,12 @@ describe('a read barrier', () => {
   });
 
   it('serves no read behind one of its connection that has become a request', (t) => {
-    const { cluster, at, follower } = begin();
+    const { cluster, follower } = begin();
     const large = 'v'.repeat(LARGE_BYTES + 1);
-    at(follower).askAndWait(['SET', 'large', large]);
+    cluster.client(follower).askAndWait(['SET', 'large', large]);
     const requests = countRequests(t);
-    const client = at(follower);
-    const answers = ['GET key0', 'GET large', 'GET key1'].map((line) => client.send(line));
+    const client = cluster.client(follower);
+    const answers = client.sendAll(['GET key0', 'GET large', 'GET key1']);
     cluster.advance(50);
     assert.deepEqual(answers.map(shown), [bulk('key0'), bulk(large), bulk('key1')]);
     assert.ok(requests() >= 3, 'the barrier, and a request for each of the last two reads');
@@ -107,8 +105,8 @@ describe('a read barrier', () => {
   });
 
   it('does not let one pipeline exceed limits.requestsMax', () => {
-    const { cluster, at, follower } = begin({ limits: { requestsMax: 200 } });
-    const client = at(follower);
+    const { cluster, follower } = begin({ limits: { requestsMax: 200 } });
+    const client = cluster.client(follower);
     const answers = Array.from({ length: 300 }, () => client.send('GET key0'));
     answers.push(client.send('GETSET key0 new'));
     cluster.advance(50);
@@ -118,8 +116,8 @@ describe('a read barrier', () => {
   });
 
   it('leaves its reads to the next leader if this one dies', () => {
-    const { cluster, at, leader, follower } = begin();
-    const answer = at(follower).send('GET key0');
+    const { cluster, leader, follower } = begin();
+    const answer = cluster.client(follower).send('GET key0');
     cluster.endIteration(follower);
     cluster.kill(leader);
     cluster.advance(1000);
@@ -129,8 +127,8 @@ describe('a read barrier', () => {
   });
 
   it('answers its reads when the node stops', () => {
-    const { cluster, at, follower } = begin();
-    const answer = at(follower).send('GET key0');
+    const { cluster, follower } = begin();
+    const answer = cluster.client(follower).send('GET key0');
     cluster.node(follower).stop();
     assert.match(shown(answer), /^-/);
   });
@@ -138,10 +136,10 @@ describe('a read barrier', () => {
 
 describe('reads across groups', () => {
   it('share the requests of each round', (t) => {
-    const { cluster, at, keys } = begin({ nodes: 5 });
+    const { cluster, keys } = begin({ nodes: 5 });
     const requests = countRequests(t);
     const lists = [0, 10, 20, 30].map((first) => [...keys.slice(first, first + 10), 'absent']);
-    const answers = lists.map((list) => at('n1').send(['MGET', ...list]));
+    const answers = lists.map((list) => cluster.client('n1').send(['MGET', ...list]));
     cluster.pump();
     assert.deepEqual(
       answers.map(shown),
@@ -155,28 +153,28 @@ describe('reads across groups', () => {
   });
 
   it('take one round if no slot has changed since their origin last heard of it', (t) => {
-    const { cluster, at, keys } = begin({ nodes: 5 });
+    const { cluster, keys } = begin({ nodes: 5 });
     const { size } = cluster.node('n1').groups.layout.groups;
-    at('n1').askAndWait(['MGET', ...keys]);
-    at('n2').askAndWait('SET unrelated new');
+    cluster.client('n1').askAndWait(['MGET', ...keys]);
+    cluster.client('n2').askAndWait('SET unrelated new');
     const requests = countRequests(t);
-    assert.equal(at('n1').ask(['MGET', ...keys]), `*40|${keys.map(bulk).join('')}`);
+    assert.equal(cluster.client('n1').ask(['MGET', ...keys]), `*40|${keys.map(bulk).join('')}`);
     assert.equal(requests(), size);
     cluster.finish();
   });
 
   it('see no write without one that was acknowledged before it', () => {
     for (const isReplica of [true, false]) {
-      const { cluster, at, keys } = begin({ nodes: 5 });
+      const { cluster, keys } = begin({ nodes: 5 });
       const holds = (key: string) => cluster.node('n1').table.isReplica(slotOf(key), 'n1');
       const late = keys.find((key) => holds(key) === isReplica && leaderOf(cluster, key) !== 'n1')!;
       const leader = leaderOf(cluster, late)!;
       const early = keys.find((key) => !holds(key) && leaderOf(cluster, key) !== leader)!;
-      at('n1').askAndWait(['MGET', early, late]);
+      cluster.client('n1').askAndWait(['MGET', early, late]);
       cluster.hold('n1', leader);
-      const answer = at('n1').send(['MGET', early, late]);
+      const answer = cluster.client('n1').send(['MGET', early, late]);
       cluster.pump();
-      for (const key of [early, late]) assert.equal(at(leader).ask(['SET', key, 'new']), '+OK|');
+      for (const key of [early, late]) assert.equal(cluster.client(leader).ask(['SET', key, 'new']), '+OK|');
       cluster.releaseAll();
       cluster.pump();
       assert.equal(shown(answer), `*2|${bulk('new')}${bulk('new')}`);
@@ -184,10 +182,10 @@ describe('reads across groups', () => {
   });
 
   it("do not compare one process's count of changes with another's", () => {
-    const { cluster, at, keys } = begin({ nodes: 5 });
+    const { cluster, keys } = begin({ nodes: 5 });
     const key = keys.find((each) => !cluster.node('n1').table.isReplica(slotOf(each), 'n1'))!;
     const leader = leaderOf(cluster, key)!;
-    at(leader).askAndWait(['SET', key, 'new']);
+    cluster.client(leader).askAndWait(['SET', key, 'new']);
     const { groups } = cluster.node(leader);
     const lookUp = (changes: ChangeCount) => {
       const writer = new ByteWriter();
@@ -208,15 +206,15 @@ describe('reads across groups', () => {
       counts.map((each) => lookUp(each).areUnchanged[0]),
       [true, false, false],
     );
-    at(leader).askAndWait('FLUSHALL');
+    cluster.client(leader).askAndWait('FLUSHALL');
     assert.equal(lookUp(changes).areUnchanged[0], false);
   });
 
   it('do not count each key towards limits.requestsMax', () => {
-    const { cluster, at } = begin({ nodes: 5 });
+    const { cluster } = begin({ nodes: 5 });
     const absent = Array.from({ length: 1000 }, (_, index) => `absent${index}`);
-    const answers = Array.from({ length: 50 }, () => at('n1').send(['MGET', ...absent]));
-    const write = at('n1').send('SET key0 new');
+    const answers = Array.from({ length: 50 }, () => cluster.client('n1').send(['MGET', ...absent]));
+    const write = cluster.client('n1').send('SET key0 new');
     cluster.advance(50);
     assert.equal(shown(write), '+OK|');
     for (const answer of answers) assert.match(shown(answer), /^\*1000/);
@@ -256,10 +254,10 @@ describe('reads across groups', () => {
   });
 
   it('return values that exceed a shared reply', () => {
-    const { cluster, at, keys } = begin({ nodes: 5 });
+    const { cluster, keys } = begin({ nodes: 5 });
     const value = 'v'.repeat(200_000);
-    for (const key of keys) at('n1').askAndWait(['SET', key, value]);
-    assert.ok(at('n1').askAndWait(['MGET', ...keys]) === `*40|${bulk(value).repeat(40)}`);
+    for (const key of keys) cluster.client('n1').askAndWait(['SET', key, value]);
+    assert.ok(cluster.client('n1').askAndWait(['MGET', ...keys]) === `*40|${bulk(value).repeat(40)}`);
     cluster.finish();
   });
 });

@@ -6,14 +6,13 @@ import { CodedError } from '../../../../src/base/errors.ts';
 import { RECEIPTS_KEPT_MS } from '../../../../src/node/logged/leader/leader.ts';
 import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { advanceUntil, cutBetween, outcomeOf, replyOf } from '../../../support/pumped-faults.ts';
-import { elect, replicaOf } from '../../../support/pumped-logs.ts';
+import { electedKey, replicaOf } from '../../../support/pumped-logs.ts';
 import type { Call } from '../../../support/watched-calls.ts';
 
 /** n1 leads the key's group, n2 and n3 follow, and n4 is not a replica. */
 function begin(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ nodes: 4, ...options });
-  const key = cluster.keyOf('n1', 'n2', 'n3');
-  elect(cluster, 'n1', key);
+  const key = electedKey(cluster, 'n1', 'n2', 'n3');
   const neighbour = `{${key}}neighbour`;
   replyOf(cluster, cluster.update('n4', neighbour, 'get'));
 

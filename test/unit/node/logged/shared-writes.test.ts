@@ -6,10 +6,9 @@ import type { TransactionFunction } from '../../../../src/node/api/api.ts';
 import { sharedWriteCountOf } from '../../../../src/node/execution/transactions/write-many.ts';
 import { Borrower } from '../../../../src/node/logged/leader/wide/borrower.ts';
 import { Stream } from '../../../../src/node/logged/origin/stream.ts';
-import { PumpedCluster, type PumpedOptions, textBody } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { type PumpedOptions, textBody } from '../../../support/pumped-cluster.ts';
+import { awaitReplies, clusterWithLeaderOf, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil, deliverAll, freeze } from '../../../support/pumped-faults.ts';
-import { leaderOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
 const keys = ['{a}0', '{a}1', '{a}2', '{a}3'];
@@ -17,15 +16,10 @@ const allOk = keys.map(() => '+OK|');
 const bulk = (text: string) => `$${text.length}|${text}|`;
 
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, ...options });
-  const at = (id: string) => new PumpedClient(cluster, id);
-  for (const id of cluster.ids) at(id).askAndWait('SET {a}0 old');
-  cluster.advance(100);
-  const leader = leaderOf(cluster, '{a}0')!;
-  const [origin, third] = cluster.ids.filter((id) => id !== leader) as [string, string];
-  const clients = keys.map(() => at(origin));
+  const { cluster, leader, origin, third } = clusterWithLeaderOf('{a}0', options);
+  const clients = keys.map(() => cluster.client(origin));
   const setAll = (value: string) => clients.map((client, index) => client.send(['SET', keys[index]!, value]));
-  return { cluster, at, leader, origin, third, clients, setAll };
+  return { cluster, leader, origin, third, clients, setAll };
 }
 
 /** Returns a function that lists how many writes each request since this call has carried. */
@@ -42,7 +36,7 @@ function watchWrites(t: TestContext): () => number[] {
 
 describe('the writes of an iteration', () => {
   it('share one request, keep their order and expiry, and count one by one', (t) => {
-    const { cluster, at, leader, origin, clients, setAll } = begin();
+    const { cluster, leader, origin, clients, setAll } = begin();
     const before = [origin, leader].map((id) => cluster.node(id).stats());
     const writes = watchWrites(t);
     const answers = [...setAll('first'), clients[0]!.send('SET {a}0 second PX 5000')];
@@ -55,9 +49,9 @@ describe('the writes of an iteration', () => {
       [after[0]!.forwards - before[0]!.forwards, after[1]!.writes - before[1]!.writes],
       [5, 5],
     );
-    assert.equal(at(leader).askAndWait('MGET {a}0 {a}1'), `*2|${bulk('second')}${bulk('first')}`);
+    assert.equal(cluster.client(leader).askAndWait('MGET {a}0 {a}1'), `*2|${bulk('second')}${bulk('first')}`);
     assert.deepEqual(
-      ['PTTL {a}0', 'PTTL {a}1'].map((line) => at(leader).askAndWait(line)),
+      ['PTTL {a}0', 'PTTL {a}1'].map((line) => cluster.client(leader).askAndWait(line)),
       [':5000|', ':-1|'],
     );
     assert.equal(clients[1]!.client.session.writeAcknowledgements(), 2);
@@ -98,16 +92,15 @@ describe('the writes of an iteration', () => {
   });
 
   it('run once if the leader dies after their commit', () => {
-    const { cluster, at, leader, origin, third, setAll } = begin();
+    const { cluster, leader, origin, third, setAll } = begin();
     cluster.hold(leader, origin);
     const answers = setAll('shared');
     cluster.pump();
-    assert.equal(at(third).askAndWait('GETSET {a}1 later'), bulk('shared'));
+    assert.equal(cluster.client(third).askAndWait('GETSET {a}1 later'), bulk('shared'));
     cluster.drop(leader, origin);
     cluster.kill(leader);
-    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-    assert.deepEqual(answers.map(shown), allOk);
-    assert.equal(at(origin).askAndWait('GET {a}1'), bulk('later'));
+    assert.deepEqual(awaitReplies(cluster, answers), allOk);
+    assert.equal(cluster.client(origin).askAndWait('GET {a}1'), bulk('later'));
   });
 
   it('all have an unknown outcome if no leader answers them', () => {
@@ -134,7 +127,7 @@ describe('the writes of an iteration', () => {
         return null;
       },
     };
-    const { cluster, at, leader, setAll } = begin({ updates: new Map([...OPERATIONS, ['slow', slow]]) });
+    const { cluster, leader, setAll } = begin({ updates: new Map([...OPERATIONS, ['slow', slow]]) });
     cluster.update(leader, '{a}2', 'slow', []);
     cluster.advance(20);
     const answers = setAll('new');
@@ -146,29 +139,32 @@ describe('the writes of an iteration', () => {
     release!();
     cluster.advance(20);
     assert.deepEqual(answers.map(shown), allOk);
-    assert.equal(at(leader).askAndWait('GET {a}2'), bulk('new'));
+    assert.equal(cluster.client(leader).askAndWait('GET {a}2'), bulk('new'));
     cluster.finish();
   });
 
   it('follow a loan one by one', (t) => {
-    const { cluster, at } = begin({ nodes: 5 });
+    const { cluster } = begin({ nodes: 5 });
     const names = Array.from({ length: 40 }, (_, index) => `key${index}`);
-    for (const name of names) at('n2').askAndWait(['SET', name, 'old']);
+    for (const name of names) cluster.client('n2').askAndWait(['SET', name, 'old']);
     // The loans outlast their deliveries.
     t.mock.method(Borrower.prototype, 'giveUpDispensable', () => []);
-    at('n1').askAndWait(['MSET', ...names.slice(0, 10).flatMap((name) => [name, 'lent'])]);
+    cluster.client('n1').askAndWait(['MSET', ...names.slice(0, 10).flatMap((name) => [name, 'lent'])]);
     const writes = watchWrites(t);
-    const answers = names.map((name) => at('n2').send(['SET', name, 'new']));
-    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-    assert.deepEqual(new Set(answers.map(shown)), new Set(['+OK|']));
+    const answers = names.map((name) => cluster.client('n2').send(['SET', name, 'new']));
+    assert.deepEqual(new Set(awaitReplies(cluster, answers)), new Set(['+OK|']));
     assert.ok(writes().some((count) => count > 1) && writes().includes(1));
-    assert.equal(at('n3').askAndWait(['MGET', ...names]), `*40|${bulk('new').repeat(40)}`);
+    assert.equal(cluster.client('n3').askAndWait(['MGET', ...names]), `*40|${bulk('new').repeat(40)}`);
     cluster.finish();
   });
 
   it('fail only where the size limit refuses them', () => {
-    const { cluster, clients, at, leader } = begin({ sizeLimit: { bytesMax: 20_000, policy: 'noeviction' } });
-    for (let index = 0; at(leader).askAndWait(['SET', `fill${index}`, 'v'.repeat(500)]) === '+OK|'; index++)
+    const { cluster, clients, leader } = begin({ sizeLimit: { bytesMax: 20_000, policy: 'noeviction' } });
+    for (
+      let index = 0;
+      cluster.client(leader).askAndWait(['SET', `fill${index}`, 'v'.repeat(500)]) === '+OK|';
+      index++
+    )
       assert.ok(index < 1000);
     const answers = [
       clients[0]!.send(['SET', 'fill0', 'small']),

@@ -8,7 +8,7 @@ import { describe, it } from 'node:test';
 import { Links } from '../../../../src/node/cluster/peers/links.ts';
 import { Borrower } from '../../../../src/node/logged/leader/wide/borrower.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 import { leaderOf, replicaOf, siteLeaderOf } from '../../../support/pumped-logs.ts';
 import { eu, MultiSiteCluster, us } from '../../../support/pumped-sites.ts';
@@ -46,7 +46,7 @@ describe('the ballot of a group that spans sites', () => {
       const cluster = new MultiSiteCluster('eu eu eu us us us w us');
       const key = keyWhere(cluster, (replicas) => replicas.includes('n8') === isMoving);
       const leader = leaderOf(cluster, key)!;
-      const client = new PumpedClient(cluster, leader);
+      const client = cluster.client(leader);
       assert.equal(cluster.ask(leader, `INCR ${key}`), ':1');
       const { log } = replicaOf(cluster, leader, key);
       const ballot = log.promised;

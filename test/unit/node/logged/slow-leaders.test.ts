@@ -12,8 +12,7 @@ const key = 'counter';
 
 /** Three nodes, of which n1 leads. */
 function begin() {
-  const cluster = new GrayCluster();
-  cluster.advance(1000, 50);
+  const cluster = new GrayCluster().settled(1000, 50);
   elect(cluster, 'n1', key);
   let count = 0;
   /**
@@ -163,8 +162,7 @@ describe('a leader is kept', () => {
 });
 
 it('an election does not wait for a member whose disk hangs, although its log is the highest', () => {
-  const cluster = new GrayCluster({ nodes: 5, replicas: 5 });
-  cluster.advance(1000, 50);
+  const cluster = new GrayCluster({ nodes: 5, replicas: 5 }).settled(1000, 50);
   elect(cluster, 'n1', key);
   cluster.impair('n2', 'a hung disk');
   cluster.mustWrite('n3', key, '0');

@@ -4,8 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { GRAY_FAULTS, GrayCluster } from '../../../support/gray-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { advanceUntil } from '../../../support/pumped-faults.ts';
+import { awaitReply, PumpedClient } from '../../../support/pumped-commands.ts';
 import { leaderOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
@@ -18,8 +17,7 @@ function begin(isWideLeaderReplica: boolean) {
     partitionCount: 16,
     updates: OPERATIONS,
     limits: { hedgeShareMax: 0, parts: { headBytes: 150, partBytes: 200, standbyBytes: 100_000 } },
-  });
-  cluster.advance(50, 50);
+  }).settled(50, 50);
   const { layout, lane } = cluster.node('n1').groups.environment;
   const groupOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
   const near = names.find((key) => groupOf(slotOf(key)) === groupOf(WIDE_SLOT))!;
@@ -31,11 +29,7 @@ function begin(isWideLeaderReplica: boolean) {
   const followers = groupOf(slotOf(far)).members.filter((id) => id !== leaderOf(cluster, far));
   const client = new PumpedClient(cluster, wide);
   /** Returns the last reply, which must not take longer than a few late replies. */
-  const askQuickly = (...commands: string[]): string => {
-    const last = commands.map((command) => client.send(command)).at(-1)!;
-    advanceUntil(cluster, () => !last.pending, 400);
-    return shown(last);
-  };
+  const askQuickly = (...commands: string[]): string => awaitReply(cluster, client.send(...commands), 400);
   return { cluster, near, far, wide, followers, askQuickly };
 }
 

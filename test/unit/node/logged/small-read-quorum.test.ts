@@ -4,13 +4,12 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PumpedCluster, textOf } from '../../../support/pumped-cluster.ts';
 import { replyOf } from '../../../support/pumped-faults.ts';
-import { elect } from '../../../support/pumped-logs.ts';
+import { elect, electedKey } from '../../../support/pumped-logs.ts';
 
 /** Returns a cluster in which n1 and n3 have applied a counter's first increment, n1 is dead, and n2 is about to reach n3. */
 function commitWithoutN2() {
   const cluster = new PumpedCluster({ policy: { r: 1, w: 3, strict: true } });
-  const key = cluster.keyOf('n1', 'n2');
-  elect(cluster, 'n1', key);
+  const key = electedKey(cluster, 'n1', 'n2');
   const majority = { policy: { r: 2, w: 2, strict: true } };
   cluster.mustWrite('n1', `{${key}}other`, 'x');
   cluster.hold('n1', 'n2');

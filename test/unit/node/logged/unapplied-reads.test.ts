@@ -8,7 +8,7 @@ import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { writeWrite } from '../../../../src/wire/messages.ts';
 import { PumpedCluster, type PumpedOptions, textOf } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { CommandCluster, PumpedClient } from '../../../support/pumped-commands.ts';
 import {
   advanceUntil,
   deliverAll,
@@ -17,15 +17,13 @@ import {
   outcomeOf,
   replyOf,
 } from '../../../support/pumped-faults.ts';
-import { elect, leaderOf } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { elect, electedKey, leaderOf } from '../../../support/pumped-logs.ts';
 import type { Call } from '../../../support/watched-calls.ts';
 
 /** Creates a key by an update at n1, whose commit index stays undelivered. */
 function acknowledged(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster(options);
-  const key = cluster.keyOf('n1', 'n2');
-  elect(cluster, 'n1', key);
+  const key = electedKey(cluster, 'n1', 'n2');
   const followers = ['n2', 'n3'];
   for (const id of followers) cluster.hold('n1', id);
   const call = cluster.update('n1', key, 'incr');
@@ -60,7 +58,7 @@ function expect<T>(
 describe('an acknowledged write that the first replica has not received', () => {
   for (const lines of [['SET FIRST 1'], ['MSETNX FIRST 1 OTHER 1', 'DEL OTHER']]) {
     it(`is counted by DBSIZE: ${lines[0]}`, () => {
-      const cluster = new PumpedCluster({ updates: OPERATIONS });
+      const cluster = new CommandCluster();
       const [writer, , first] = cluster.table.preferenceList(WIDE_SLOT) as [string, string, string];
       const keys = { FIRST: cluster.keyOf(first), OTHER: cluster.keyOf(writer) };
       const named = (line: string) => line.replace(/FIRST|OTHER/g, (name) => keys[name as 'FIRST']);
@@ -79,7 +77,7 @@ describe('an acknowledged write that the first replica has not received', () => 
   }
 
   it('is seen by KEYS if it deletes a collection', () => {
-    const cluster = new PumpedCluster({ updates: OPERATIONS });
+    const cluster = new CommandCluster();
     const key = cluster.keyOf('n1', 'n3');
     const client = new PumpedClient(cluster, 'n1');
     client.askAndWait(`HSET ${key} field value`);
@@ -120,8 +118,7 @@ describe('an acknowledged update that the followers have not applied', () => {
 
   it('is seen by DBSIZE at a leader that has not stored the applied row', () => {
     const cluster = new PumpedCluster();
-    const key = cluster.keyOf('n1');
-    elect(cluster, 'n1', key);
+    const key = electedKey(cluster, 'n1');
     const { storage } = cluster.machine('n1');
     storage.automatic = false;
     assert.equal(replyOf(cluster, cluster.update('n1', key, 'incr')), 1);
@@ -203,8 +200,7 @@ describe('an unapplied entry of a key under `siblings`', () => {
   it('is applied after its leader has died', () => {
     const cluster = new PumpedCluster({ policy: { r: 2, w: 2, strict: false, conflicts: 'siblings' } });
     const options = { policy: { r: 2, w: 2, strict: false, conflicts: 'last-write-wins' } } as const;
-    const key = cluster.keyOf('n1', 'n2');
-    elect(cluster, 'n1', key);
+    const key = electedKey(cluster, 'n1', 'n2');
     for (const id of ['n2', 'n3']) cluster.hold('n1', id);
     const call = cluster.update('n1', key, 'incr', [], options);
     for (let step = 0; step < 10 && !call.isDone; step++) {
@@ -249,7 +245,7 @@ describe('a row that arrives ahead of its entry', () => {
 describe('an entry whose row cannot be merged, because the stored one is unreadable', () => {
   for (const code of ['unavailable', 'storage-failed'] as const)
     it(`does not count as applied after the error ${code}`, () => {
-      const cluster = new PumpedCluster({ updates: OPERATIONS });
+      const cluster = new CommandCluster();
       elect(cluster, 'n1', 'key');
       const [writer, reader] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n2')];
       writer.askAndWait('HSET key a 1');

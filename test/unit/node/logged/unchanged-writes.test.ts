@@ -6,17 +6,15 @@ import { LARGE_BYTES } from '../../../../src/node/api/large-values.ts';
 import { RECEIPTS_KEPT_MS } from '../../../../src/node/logged/leader/leader.ts';
 import { beginLoans } from '../../../support/loans.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { advanceUntil } from '../../../support/pumped-faults.ts';
+import type { PumpedCluster, PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { awaitReplies, CommandCluster, PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { elect, replicaOf } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 type Answer = ReturnType<PumpedClient['send']>;
 
 /** Starts three nodes, of which n1 leads. The faults concern `client`, which is connected to n3. */
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({ nodes: 3, updates: OPERATIONS, ...options });
+  const cluster = new CommandCluster({ nodes: 3, ...options });
   cluster.disableDetours();
   elect(cluster, 'n1', 'k');
   const [client, other] = [new PumpedClient(cluster, 'n3'), new PumpedClient(cluster, 'n2')];
@@ -28,13 +26,9 @@ function begin(options: PumpedOptions = {}) {
       cluster.pump();
       return answer;
     });
-  const wait = (answers: readonly Answer[]): string[] => {
-    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-    return answers.map(shown);
-  };
   const lastIndex = (): number => replicaOf(cluster, 'n1', 'k').log.entries.last.index;
   const stream = cluster.node('n3').groups.router.streamOf(replicaOf(cluster, 'n3', 'k').group);
-  return { cluster, client, other, send, wait, lastIndex, stream };
+  return { cluster, client, other, send, lastIndex, stream };
 }
 
 function resumeDisk(cluster: PumpedCluster, id: string): void {
@@ -100,7 +94,7 @@ describe('a write that changes nothing', () => {
   });
 
   it('waits for the commit of the entries before it', () => {
-    const { cluster, other, send, wait, lastIndex } = begin();
+    const { cluster, other, send, lastIndex } = begin();
     const before = lastIndex();
     for (const id of cluster.ids) cluster.machine(id).storage.automatic = false;
     const first = other.send('DEL taken');
@@ -108,13 +102,13 @@ describe('a write that changes nothing', () => {
     const answers = send('DEL taken');
     assert.equal(answers[0]!.pending, true);
     for (const id of cluster.ids) resumeDisk(cluster, id);
-    assert.deepEqual(wait([first, ...answers]), [':1|', ':0|']);
+    assert.deepEqual(awaitReplies(cluster, [first, ...answers]), [':1|', ':0|']);
     assert.equal(lastIndex(), before + 1);
     cluster.finish();
   });
 
   itDetects('is not answered by a deposed leader', 'result-not-confirmed', (options) => {
-    const { cluster, other, wait } = begin(options);
+    const { cluster, other } = begin(options);
     for (const id of ['n2', 'n3']) {
       cluster.hold(id, 'n1');
       cluster.hold('n1', id);
@@ -123,24 +117,24 @@ describe('a write that changes nothing', () => {
     const answer = new PumpedClient(cluster, 'n1').send('DEL k');
     cluster.pump();
     cluster.releaseAll();
-    assert.deepEqual(wait([answer]), [':1|']);
+    assert.deepEqual(awaitReplies(cluster, [answer]), [':1|']);
     cluster.finish();
   });
 
   itDetects('stays before the next write of its connection', 'deferred-receipt-not-logged', (options) => {
-    const { cluster, other, send, wait } = begin(options);
+    const { cluster, other, send } = begin(options);
     cluster.hold('n1', 'n3');
     const answers = send('DEL k', 'SET k 1');
     assert.equal(other.ask('GET k'), '$1|1|');
     cluster.drop('n1', 'n3');
     cluster.kill('n1');
-    assert.deepEqual(wait(answers), [':0|', '+OK|']);
+    assert.deepEqual(awaitReplies(cluster, answers), [':0|', '+OK|']);
     assert.equal(other.askAndWait('GET k'), '$1|1|');
     cluster.finish();
   });
 
   itDetects('gets the reply of a repetition that took effect', 'unchanged-despite-repetition', (options) => {
-    const { cluster, other, send, wait } = begin(options);
+    const { cluster, other, send } = begin(options);
     cluster.hold('n1', 'n3');
     const answers = send('DEL k');
     other.ask('SET k 1');
@@ -154,12 +148,12 @@ describe('a write that changes nothing', () => {
     cluster.release('n1', 'n3');
     cluster.pump();
     cluster.releaseAll();
-    assert.deepEqual(wait(answers), [':1|']);
+    assert.deepEqual(awaitReplies(cluster, answers), [':1|']);
     cluster.finish();
   });
 
   itDetects('is not answered before its predecessor', 'unchanged-overtakes', (options, t) => {
-    const { cluster, other, send, wait, stream } = begin(options);
+    const { cluster, other, send, stream } = begin(options);
     t.mock.method(stream, 'receive', () => {}, { times: 1 });
     const answers = send('DEL k', 'SETNX taken 2');
     assert.deepEqual(
@@ -169,12 +163,12 @@ describe('a write that changes nothing', () => {
     other.ask('DEL taken', 'SET k 1');
     cluster.kill('n1');
     // A DEL that found the key would follow the other client's commands, and the SETNX precedes them.
-    assert.deepEqual(wait(answers), [':0|', ':0|']);
+    assert.deepEqual(awaitReplies(cluster, answers), [':0|', ':0|']);
     cluster.finish();
   });
 
   itDetects('keeps its reply once it is repeated at its leader', 'repetition-without-receipt', (options) => {
-    const { cluster, other, send, wait, stream } = begin(options);
+    const { cluster, other, send, stream } = begin(options);
     cluster.hold('n1', 'n3');
     const answers = send('DEL k');
     other.ask('SET k 1');
@@ -182,7 +176,7 @@ describe('a write that changes nothing', () => {
     cluster.pump();
     cluster.drop('n1', 'n3');
     cluster.kill('n1');
-    assert.deepEqual(wait(answers), [':0|']);
+    assert.deepEqual(awaitReplies(cluster, answers), [':0|']);
     assert.equal(other.askAndWait('GET k'), '$1|1|');
     cluster.finish();
   });
@@ -203,24 +197,24 @@ describe('a write that changes nothing', () => {
   }
 
   it('is answered if it must be sent again, but is too old for that', () => {
-    const { cluster, send, wait, stream } = begin({ limits: { requestTimeoutMs: 20_000 } });
+    const { cluster, send, stream } = begin({ limits: { requestTimeoutMs: 20_000 } });
     for (const id of cluster.ids) cluster.machine(id).storage.automatic = false;
     const answers = send('INCR a', 'DEL k');
     cluster.advance(RECEIPTS_KEPT_MS / 2 + 500, 100);
     stream.resend();
     for (const id of cluster.ids) resumeDisk(cluster, id);
-    assert.deepEqual(wait(answers), [':1|', ':0|']);
+    assert.deepEqual(awaitReplies(cluster, answers), [':1|', ':0|']);
     cluster.finish();
   });
 
   it('is answered if it is too old to be repeated, and follows a large reply', () => {
-    const { cluster, client, send, wait } = begin({ limits: { requestTimeoutMs: 20_000 } });
+    const { cluster, client, send } = begin({ limits: { requestTimeoutMs: 20_000 } });
     client.askAndWait(['SET', 'large', 'x'.repeat(8 * LARGE_BYTES)]);
     for (const id of cluster.ids) cluster.machine(id).storage.automatic = false;
     const answers = send('GETDEL large', 'DEL k');
     cluster.advance(RECEIPTS_KEPT_MS / 2 + 500, 100);
     for (const id of cluster.ids) resumeDisk(cluster, id);
-    assert.equal(wait(answers)[1], ':0|');
+    assert.equal(awaitReplies(cluster, answers)[1], ':0|');
     cluster.finish();
   });
 

@@ -3,11 +3,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { fakeServer } from '../../../support/fake-server.ts';
-import { PumpedCluster, textOf } from '../../../support/pumped-cluster.ts';
-import { shown } from '../../../support/pumped-commands.ts';
+import { type PumpedCluster, textOf } from '../../../support/pumped-cluster.ts';
+import { CommandCluster, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 import { elect } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 for (const [role, origin] of [
   ['the leader', 'n1'],
@@ -16,7 +15,7 @@ for (const [role, origin] of [
 ] as const) {
   /** Writes a key that n1 leads, and n2 and n3 follow. */
   const write = (before: (cluster: PumpedCluster) => void = () => {}) => {
-    const cluster = new PumpedCluster({ nodes: 4, updates: OPERATIONS });
+    const cluster = new CommandCluster({ nodes: 4 });
     const key = cluster.keyOf('n1', 'n2', 'n3');
     const { client, serverContext } = fakeServer(cluster.node(origin));
     elect(cluster, 'n1', key);

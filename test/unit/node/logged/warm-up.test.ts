@@ -33,8 +33,7 @@ function start(moreLimits: Partial<NodeLimits> = {}) {
     nodes: 4,
     updates: new Map([['fill', fill]]),
     limits: { ...limits, ...moreLimits },
-  });
-  cluster.advance(2 * warmUpMs, 50);
+  }).settled(2 * warmUpMs, 50);
   const keys = Array.from({ length: 100 }, (_, at) => `key ${at}`);
   const key = keys.find((each) => leaderOf(cluster, each) === 'n1')!;
   let size = 0;
@@ -83,8 +82,7 @@ describe('the warm-up of a restarted node', () => {
   });
 
   it('changes no leader if there is only one group', () => {
-    const cluster = new PumpedCluster({ limits });
-    cluster.advance(2 * warmUpMs, 50);
+    const cluster = new PumpedCluster({ limits }).settled(2 * warmUpMs, 50);
     const first = leaderOf(cluster, 'key')!;
     const other = cluster.ids.find((id) => id !== first)!;
     cluster.kill(first);

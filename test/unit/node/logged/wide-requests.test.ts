@@ -10,8 +10,14 @@ import { TransactionView } from '../../../../src/node/execution/transactions/tra
 import { Borrower } from '../../../../src/node/logged/leader/wide/borrower.ts';
 import { OwnerRows } from '../../../../src/node/logged/leader/wide/owner-rows.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
-import { PumpedCluster, type PumpedOptions, textBody, textOf } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { type PumpedOptions, textBody, textOf } from '../../../support/pumped-cluster.ts';
+import {
+  awaitReplies,
+  awaitReply,
+  CommandCluster,
+  clusterWithClient,
+  shown,
+} from '../../../support/pumped-commands.ts';
 import { advanceUntil, deliverAll, deliverOne, freeze, holdAll } from '../../../support/pumped-faults.ts';
 import { elect, leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
@@ -20,11 +26,7 @@ const names = Array.from({ length: 1000 }, (_, number) => `key${number}`);
 
 /** Five nodes. `near` has the replicas of the wide leader. `far` is led by the two other nodes, and `shared` has it too. */
 function begin(options: PumpedOptions = {}) {
-  const cluster = new PumpedCluster({
-    nodes: 5,
-    updates: OPERATIONS,
-    ...options,
-  });
+  const cluster = new CommandCluster({ nodes: 5, ...options });
   const { layout, lane } = cluster.node('n1').groups.environment;
   const candidatesOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!.candidates;
   /** Returns the keys of the group of these members. */
@@ -36,12 +38,9 @@ function begin(options: PumpedOptions = {}) {
   const [lender, follower] = candidatesOf(slotOf(far)).filter((id) => id !== shared) as [string, string];
   cluster.advance(50, 50);
   assert.deepEqual([leaderOf(cluster, near), leaderOf(cluster, far)], [wide, lender]);
-  const at = (id: string) => new PumpedClient(cluster, id);
+  const at = (id: string) => cluster.client(id);
   const both = ['MULTI', `INCR ${near}`, `INCR ${far}`, 'EXEC'];
-  const sendBoth = (id: string) => {
-    const client = at(id);
-    return both.map((line) => client.send(line)).at(-1)!;
-  };
+  const sendBoth = (id: string) => at(id).send(...both);
   /** Returns the number of partitions that a node has borrowed. */
   const borrowed = (id: string) => cluster.node(id).stats().slotsBorrowed / cluster.table.slotsPerPartition;
   return { cluster, wide, second, shared, lender, follower, near, far, at, both, sendBoth, borrowed, keysOf };
@@ -104,7 +103,7 @@ describe('a transaction over several slots', () => {
     client.askAndWait(`MSET ${near} 0 ${far} 0`);
     const elements = Array.from({ length: 40 }, (_, index) => `element-${index}`).join(' ');
     const lines = ['MULTI', `RPUSH {${near}}list ${elements}`, `DEL ${far}`, 'EXEC'];
-    const answer = lines.map((line) => client.send(line)).at(-1)!;
+    const answer = client.send(...lines);
     const { entries } = replicaOf(cluster, wide, near).log;
     while (!entries.inMemory.some(({ isContinued }) => isContinued)) assert.ok(deliverOne(cluster));
     for (const id of [second, shared]) cluster.hold(id, wide);
@@ -129,8 +128,7 @@ describe('a transaction over several slots', () => {
     const borrowedFor = borrow.mock.calls.map(({ arguments: [, job] }) => job.transaction?.keys);
     assert.deepEqual(borrowedFor, [[near, far]]);
     cluster.releaseAll();
-    advanceUntil(cluster, () => !answer.pending);
-    assert.equal(shown(answer), '*2|$1|1|$1|1|');
+    assert.equal(awaitReply(cluster, answer), '*2|$1|1|$1|1|');
     cluster.finish();
   });
 
@@ -167,8 +165,7 @@ describe('a transaction over several slots', () => {
     cluster.pump();
     assert.equal(shown(update), ':3|');
     cluster.kill(lender);
-    advanceUntil(cluster, () => !transaction.pending);
-    return shown(transaction);
+    return awaitReply(cluster, transaction);
   });
 
   itGives(
@@ -210,8 +207,7 @@ describe('a transaction over several slots', () => {
     const update = at(lender).send(`INCR ${far}`);
     cluster.advance(20);
     cluster.releaseAll();
-    advanceUntil(cluster, () => !update.pending);
-    return shown(update);
+    return awaitReply(cluster, update);
   });
 
   itGives(
@@ -250,7 +246,7 @@ describe('a transaction over several slots', () => {
                 : ['MULTI', `SET ${key} 100`, `SET ${near} 100`, 'EXEC'];
           holdAll(cluster);
           const writer = at(wide);
-          const write = lines.map((line) => writer.send(line)).at(-1)!;
+          const write = writer.send(...lines);
           cluster.pump();
           for (let count = 0; count < messages; count++) deliverOne(cluster);
           cluster.advanceClocks(1);
@@ -309,8 +305,7 @@ describe('a transaction over several slots', () => {
     const read = at(wide).send(`MGET ${near} ${far}`);
     cluster.advance(80);
     cluster.releaseAll();
-    advanceUntil(cluster, () => !read.pending);
-    return shown(read);
+    return awaitReply(cluster, read);
   });
 
   itGives(
@@ -354,8 +349,7 @@ describe('a transaction over several slots', () => {
     const read = at(second).send(`GET ${other}`);
     cluster.advance(80);
     cluster.releaseAll();
-    advanceUntil(cluster, () => !read.pending);
-    return shown(read);
+    return awaitReply(cluster, read);
   });
 
   itGives(
@@ -398,8 +392,7 @@ describe('a transaction over several slots', () => {
       const read = at(lender).send(`GET ${far}`);
       cluster.advance(80);
       cluster.releaseAll();
-      advanceUntil(cluster, () => !read.pending);
-      return shown(read);
+      return awaitReply(cluster, read);
     },
     returning,
   );
@@ -519,8 +512,7 @@ describe('a transaction over several slots', () => {
     ];
     const script = "return redis.call('INCR', 'job' .. redis.call('INCR', KEYS[1]))";
     const answers = Array.from({ length: 10 }, () => at(wide).send(['EVAL', script, '2', near, far]));
-    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
-    assert.deepEqual(answers.map(shown), new Array(10).fill(':1|'));
+    assert.deepEqual(awaitReplies(cluster, answers), new Array(10).fill(':1|'));
     assert.deepEqual(
       ends.map(({ mock }) => mock.callCount()),
       [10, 0],
@@ -560,8 +552,7 @@ describe('a read across groups', () => {
     cluster.advance(2 * cluster.node(second).groups.environment.context.limits.requestTimeoutMs, 20);
     assert.ok(answer.pending);
     resume();
-    advanceUntil(cluster, () => !answer.pending);
-    assert.equal(shown(answer), '*2|$-1|$3|new|');
+    assert.equal(awaitReply(cluster, answer), '*2|$-1|$3|new|');
     cluster.finish();
   });
 });
@@ -672,8 +663,7 @@ describe('without a majority of the wide leader', () => {
   }
 
   it('a read waits for a replica that restarts, and is not split', () => {
-    const cluster = new PumpedCluster({ updates: OPERATIONS, policy: 'PA/EC' });
-    const client = new PumpedClient(cluster, 'n1');
+    const { cluster, client } = clusterWithClient('n1', { policy: 'PA/EC' });
     client.askAndWait('MSET a 1 b 2');
     cluster.kill('n2');
     cluster.kill('n3');
@@ -682,8 +672,7 @@ describe('without a majority of the wide leader', () => {
     cluster.advance(200, 20);
     cluster.restart('n2');
     cluster.restart('n3');
-    advanceUntil(cluster, () => !read.pending);
-    assert.equal(shown(read), ':2|');
+    assert.equal(awaitReply(cluster, read), ':2|');
     assert.equal(cluster.node('n1').stats().crossSlotWithoutMajority, 0);
   });
 
@@ -694,8 +683,7 @@ describe('without a majority of the wide leader', () => {
     const thaw = freeze(cluster, lender);
     cluster.advance(4000);
     thaw();
-    advanceUntil(cluster, () => !write.pending);
-    assert.match(shown(write), /^-TRYAGAIN only 1 of 3 replicas .*; nothing was written/);
+    assert.match(awaitReply(cluster, write), /^-TRYAGAIN only 1 of 3 replicas .*; nothing was written/);
   });
 
   it('linearizable transactions are refused, and write nothing', () => {
@@ -706,7 +694,7 @@ describe('without a majority of the wide leader', () => {
 });
 
 describe('the cross-slot mode', () => {
-  const choose = (cluster: PumpedCluster, mode: string) =>
+  const choose = (cluster: CommandCluster, mode: string) =>
     cluster.node('n1').setMetadata(new Map([[CROSS_SLOT_METADATA_KEY, bytesOf(mode)]]), assert.ifError);
   const modes = ({ cluster }: Fixture) => new Set(cluster.ids.map((id) => cluster.node(id).mayCrossSlots));
   const move = ({ at, lender, near, far }: Fixture) =>

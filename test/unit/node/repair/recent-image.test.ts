@@ -13,8 +13,7 @@ for (const [role, restored] of [
 ] as const) {
   test(`the last write survives an image of ${role}`, () => {
     for (const downMs of [0, 3000]) {
-      const cluster = new PumpedCluster();
-      cluster.advance(3000, 50);
+      const cluster = new PumpedCluster().settled(3000, 50);
       elect(cluster, 'n1', 'key');
       cluster.mustWrite('n1', 'key', 'old');
       cluster.advance(500);

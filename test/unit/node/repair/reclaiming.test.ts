@@ -10,18 +10,17 @@ import { Throttle } from '../../../../src/node/runtime/throttle.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { isRowKey } from '../../../../src/rows/key.ts';
 import { BODY_TOMBSTONE, isTombstone, KIND_STRING, type RowBody } from '../../../../src/rows/row.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 
 class Store {
-  readonly cluster: PumpedCluster;
+  readonly cluster: CommandCluster;
   /** The rows that n1 has read in ranges. */
   rowsRead = 0;
   #keys = 0;
 
   constructor(options: PumpedOptions = {}) {
-    this.cluster = new PumpedCluster({ nodes: 1, partitionCount: 4, updates: OPERATIONS, ...options });
+    this.cluster = new CommandCluster({ nodes: 1, partitionCount: 4, ...options });
     const { storage } = this.cluster.machine('n1');
     const range = storage.range.bind(storage);
     storage.range = (query, done) =>
@@ -50,7 +49,7 @@ class Store {
   }
 
   ask(command: string): string {
-    return new PumpedClient(this.cluster, 'n1').askAndWait(command).replace(/\|$/, '');
+    return this.cluster.client('n1').askAndWait(command).replace(/\|$/, '');
   }
 
   get #stored(): Uint8Array[] {

@@ -176,8 +176,7 @@ describe('anti-entropy rounds', () => {
   });
 
   it('continue after requests and replies were lost', () => {
-    const cluster = new PumpedCluster(frequentRounds);
-    cluster.advance(1000);
+    const cluster = new PumpedCluster(frequentRounds).settled(1000);
     cluster.mustWrite('n1', 'key', 'v');
     for (const id of cluster.ids) cluster.machine(id).storage.entries.delete(rowKeyOf('nothing'));
     cluster.hold('n1', 'n2');

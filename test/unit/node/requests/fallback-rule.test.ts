@@ -7,7 +7,7 @@ import type { Evidence, RequestClass } from '../../../../src/node/logged/fallbac
 import { decideFallback } from '../../../../src/node/requests/path-choice.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { awaitReply, PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil, freeze } from '../../../support/pumped-faults.ts';
 import { leaderOf } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
@@ -57,8 +57,10 @@ describe('while no majority is down, requests fail instead of leaving the log', 
   /** Five nodes. `near` belongs to the wide group, and `far` to a group of which `origin` is no member. */
   function begin() {
     const updates = new Map([...OPERATIONS, ['endless', endless]]);
-    const cluster = new PumpedCluster({ nodes: 5, partitionCount: 16, policy: 'PA/EC', updates });
-    cluster.advance(1000, 50);
+    const cluster = new PumpedCluster({ nodes: 5, partitionCount: 16, policy: 'PA/EC', updates }).settled(
+      1000,
+      50,
+    );
     const { layout, lane } = cluster.node('n1').groups.environment;
     const groupOf = (slot: number) => layout.ownerOf(lane('cluster').plans.of(slot))!;
     const keys = Array.from({ length: 50 }, (_, at) => `key${at}`);
@@ -109,7 +111,9 @@ describe('while no majority is down, requests fail instead of leaving the log', 
     const increment = new PumpedClient(cluster, origin).send(`INCR ${far}`);
     cluster.advance(1000, 20);
     for (const thaw of thaws) thaw();
-    advanceUntil(cluster, () => !increment.pending);
-    assert.deepEqual([shown(increment), cluster.node(origin).stats().updatesWithoutMajority], [':1|', 0]);
+    assert.deepEqual(
+      [awaitReply(cluster, increment), cluster.node(origin).stats().updatesWithoutMajority],
+      [':1|', 0],
+    );
   });
 });

@@ -3,9 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { isSiblingsRow } from '../../../../src/rows/siblings.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 
 const rules = [{ prefix: 'cart', policy: { r: 2, w: 2, strict: false, conflicts: 'siblings' } }] as const;
 const script = "local n = redis.call('INCR', KEYS[1]) redis.call('SET', ARGV[1], 'milk') return n";
@@ -14,10 +12,10 @@ describe('a transaction that touches a key with siblings runs once, without a le
   for (const origin of ['n1', 'n3']) {
     for (const isDeclared of [true, false]) {
       it(`from ${origin}, if the key is ${isDeclared ? 'declared' : 'found while it runs'}`, () => {
-        const cluster = new PumpedCluster({ policy: 'PA/EC', updates: OPERATIONS, rules });
+        const cluster = new CommandCluster({ policy: 'PA/EC', rules });
         const tag = `{${cluster.keyOf('n1')}}`;
         const [count, cart] = [`count${tag}`, `cart${tag}`];
-        const client = new PumpedClient(cluster, origin);
+        const client = cluster.client(origin);
         assert.equal(client.ask(['INCR', count]), ':1|');
         const reply = isDeclared
           ? client.ask('MULTI', ['INCR', count], ['SET', cart, 'milk'], 'EXEC')
@@ -32,9 +30,9 @@ describe('a transaction that touches a key with siblings runs once, without a le
   }
 
   it('also if the script catches errors', () => {
-    const cluster = new PumpedCluster({ policy: 'PA/EC', updates: OPERATIONS, rules });
+    const cluster = new CommandCluster({ policy: 'PA/EC', rules });
     const tag = `{${cluster.keyOf('n1')}}`;
-    const client = new PumpedClient(cluster, 'n3');
+    const client = cluster.client('n3');
     const catching = script.replace("redis.call('SET'", "redis.pcall('SET'");
     assert.equal(client.ask(['EVAL', catching, '1', `count${tag}`, `cart${tag}`]), ':1|');
     assert.equal(client.ask(['GET', `cart${tag}`]), '$4|milk|');

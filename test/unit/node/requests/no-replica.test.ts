@@ -10,11 +10,10 @@ import { EVENTS_METADATA_KEY } from '../../../../src/node/api/events.ts';
 import { policyFromText } from '../../../../src/policy/policy-text.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { CommandCluster, type PumpedClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil, outcomeOf } from '../../../support/pumped-faults.ts';
 import { AvailableSites } from '../../../support/pumped-sites.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const refused = /^-TRYAGAIN this command depends on the value of a key .*; nothing was written; try again/;
 /** Long enough for gossip to declare the killed nodes down. */
@@ -34,22 +33,16 @@ const contents = [
 
 /** Five nodes. The keys tagged `{t}` have a value of each type, and `client` is at a node that does not hold them. */
 class Outage {
-  readonly cluster: PumpedCluster;
+  readonly cluster: CommandCluster;
   readonly replicas: readonly string[];
   readonly origin: string;
   readonly #client: PumpedClient;
 
   constructor(options: PumpedOptions = {}) {
-    this.cluster = new PumpedCluster({
-      nodes: 5,
-      partitionCount: 16,
-      policy: 'PA/EC',
-      updates: OPERATIONS,
-      ...options,
-    });
+    this.cluster = new CommandCluster({ nodes: 5, partitionCount: 16, policy: 'PA/EC', ...options });
     this.replicas = this.cluster.table.preferenceList(slotOf('t'));
     this.origin = this.cluster.ids.find((id) => !this.replicas.includes(id))!;
-    this.#client = new PumpedClient(this.cluster, this.origin);
+    this.#client = this.cluster.client(this.origin);
     for (const line of contents) assert.doesNotMatch(this.ask(line), /^-/);
     this.cluster.advance(200, 50);
   }
@@ -218,7 +211,7 @@ describe('an update without a majority', () => {
     wipe(first);
     cluster.advance(verdictMs, 100);
     for (const id of [outage.origin, first, second])
-      assert.match(new PumpedClient(cluster, id).askAndWait('INCR {t}s'), /^:100[123]/);
+      assert.match(cluster.client(id).askAndWait('INCR {t}s'), /^:100[123]/);
     cluster.kill(first);
     wipe(second);
     wipe(first);

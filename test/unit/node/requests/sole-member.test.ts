@@ -5,10 +5,8 @@ import { describe, it } from 'node:test';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import type { Topology } from '../../../../src/topology/topology.ts';
-import { PumpedCluster, pumpedMember } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
-import { advanceUntil } from '../../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { pumpedMember } from '../../../support/pumped-cluster.ts';
+import { awaitReply, CommandCluster, PumpedClient } from '../../../support/pumped-commands.ts';
 import { TopologyCluster } from '../../../support/topology-cluster.ts';
 import type { Call } from '../../../support/watched-calls.ts';
 
@@ -77,7 +75,7 @@ for (const strict of [false, true]) {
 
 describe('a read-only transaction at a sole member', () => {
   it('does not return an unstored update after an earlier write batch has failed', () => {
-    const cluster = new PumpedCluster({ nodes: 1, updates: OPERATIONS });
+    const cluster = new CommandCluster({ nodes: 1 });
     const client = () => new PumpedClient(cluster, 'n1');
     assert.equal(client().askAndWait('INCR {t}a'), ':1|');
     const { storage } = cluster.machine('n1');
@@ -89,19 +87,18 @@ describe('a read-only transaction at a sole member', () => {
     storage.complete(new CodedError('storage-full', 'unknown', 'no space left'));
     cluster.pump();
     const reader = client();
-    const read = ['MULTI', 'GET {t}a', 'GET {t}b', 'EXEC'].map((command) => reader.send(command)).at(-1)!;
+    const read = reader.send('MULTI', 'GET {t}a', 'GET {t}b', 'EXEC');
     cluster.pump();
     assert.equal(read.pending, true, 'the read waits for the outcome of the update');
     storage.automatic = true;
     storage.complete();
-    advanceUntil(cluster, () => !read.pending);
-    assert.equal(shown(read), '*2|$1|2|$1|1|');
+    assert.equal(awaitReply(cluster, read), '*2|$1|2|$1|1|');
   });
 });
 
 describe('a read at a sole member', () => {
   it('is answered while a full disk blocks a flush', () => {
-    const cluster = new PumpedCluster({ nodes: 1, updates: OPERATIONS });
+    const cluster = new CommandCluster({ nodes: 1 });
     const client = () => new PumpedClient(cluster, 'n1');
     assert.equal(client().askAndWait('INCR a'), ':1|');
     cluster.machine('n1').storage.writeError = new CodedError('storage-full', 'unknown', 'no space left');

@@ -13,7 +13,7 @@ import { databasePrefix } from '../../../../src/ring/databases.ts';
 import { PumpedCluster, type PumpedOptions, updatesForTests } from '../../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil, freeze, outcomeOf, replyOf } from '../../../support/pumped-faults.ts';
-import { elect } from '../../../support/pumped-logs.ts';
+import { electedKey } from '../../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 import { asTransactions } from '../../../support/update-functions.ts';
 
@@ -22,8 +22,7 @@ const { silenceMaxMs } = NODE_LIMITS_DEFAULT;
 /** Five nodes, with a counter at 1 on n2, n1 and n3, of which n2 leads. */
 function begin(options: PumpedOptions = {}) {
   const cluster = new PumpedCluster({ nodes: 5, style: oldPlacement, policy: 'PA/EC', ...options });
-  const key = cluster.keyOf('n2', 'n1', 'n3');
-  elect(cluster, 'n2', key);
+  const key = electedKey(cluster, 'n2', 'n1', 'n3');
   const increment = (id: string) => cluster.update(id, key, 'incr');
   replyOf(cluster, increment('n4'));
   const fallbacks = (): number =>

@@ -3,20 +3,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { oldPlacement } from '../../../../src/migrate/old-placement.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { clusterWithClient, shown } from '../../../support/pumped-commands.ts';
 import { holdAll, hop } from '../../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 /** Neighbouring partitions have different replicas, as they do after a node has joined. */
 function begin(keys: readonly string[]) {
-  const cluster = new PumpedCluster({
+  const { cluster, client } = clusterWithClient('n2', {
     nodes: 5,
     partitionCount: 1024,
     style: oldPlacement,
-    updates: OPERATIONS,
   });
-  const client = new PumpedClient(cluster, 'n2');
   assert.equal(client.askAndWait(['MSET', ...keys.flatMap((key) => [key, 'v'])]), '+OK|');
   cluster.advance(1000, 50);
   return { cluster, client };

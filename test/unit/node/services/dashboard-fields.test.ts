@@ -3,8 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { clusterWithClient, PumpedClient } from '../../../support/pumped-commands.ts';
 
 function fieldAt(cluster: PumpedCluster, id: string, name: string): number {
   const info = new PumpedClient(cluster, id).ask('info server clients memory stats');
@@ -25,8 +24,7 @@ it('INFO has every field of the dashboard', () => {
 });
 
 it('used_memory is 0 % of maxmemory on an empty node, and nearly 100 % when writes are refused', () => {
-  const cluster = new PumpedCluster({ sizeLimit: { bytesMax: 100_000, policy: 'noeviction' } });
-  cluster.advance(100);
+  const cluster = new PumpedCluster({ sizeLimit: { bytesMax: 100_000, policy: 'noeviction' } }).settled(100);
   const share = (): number => fieldAt(cluster, 'n1', 'used_memory') / fieldAt(cluster, 'n1', 'maxmemory');
   assert.equal(share(), 0);
   const client = new PumpedClient(cluster, 'n1');
@@ -36,8 +34,7 @@ it('used_memory is 0 % of maxmemory on an empty node, and nearly 100 % when writ
 
 describe('expired_keys', () => {
   it('counts each key that expires once, promptly, and none that was renewed or deleted', () => {
-    const cluster = new PumpedCluster({ updates: OPERATIONS });
-    const client = new PumpedClient(cluster, 'n1');
+    const { cluster, client } = clusterWithClient('n1');
     for (let i = 0; i < 20; i++) client.ask(`set k${i} v px 1000`);
     client.ask('hset h f v', 'pexpire h 1000');
     client.ask('persist k0', 'pexpire k1 60000', 'set k2 v', 'del k3');

@@ -5,9 +5,7 @@ import { describe, test } from 'node:test';
 import type { ScanPage } from '../../../../src/node/api/api.ts';
 import { databasePrefix, databaseSlot } from '../../../../src/ring/databases.ts';
 import { hashTagOf } from '../../../../src/ring/internal-keys.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 
 const tag = hashTagOf(databaseSlot(1));
 const largeSize = 12_000;
@@ -20,13 +18,13 @@ const large = keysOf(databasePrefix(1), largeSize);
 const small = [...keysOf('k', 30), ...keysOf(tag, 15), ...keysOf(`\xff~${tag}`, 15)].sort();
 
 class World {
-  readonly cluster: PumpedCluster;
+  readonly cluster: CommandCluster;
   readonly ids: readonly string[];
   /** The storage entries that each node has read. */
   readonly #read: Map<string, number> = new Map();
 
   constructor(nodes: number, keys: readonly string[]) {
-    const cluster = new PumpedCluster({ nodes, updates: OPERATIONS });
+    const cluster = new CommandCluster({ nodes });
     this.cluster = cluster;
     this.ids = Array.from({ length: nodes }, (_, at) => `n${at + 1}`);
     cluster.mustWrite('n1', keys[0]!, 'v');
@@ -84,7 +82,7 @@ for (const nodes of [1, 5]) {
       const world = new World(nodes, [...small, ...large]);
       for (const id of world.ids) assertBelow(world.expect(id, 0, 10, small), 1000);
       assertBelow(world.pages('n1', 0, 10).length, 9);
-      const client = new PumpedClient(world.cluster, 'n1');
+      const client = world.cluster.client('n1');
       const listings: [commands: string[], reply: RegExp][] = [
         [['KEYS *'], /^\*60\|/],
         [['DBSIZE'], /^:60\|/],
@@ -142,7 +140,7 @@ test('the replies of a member of the previous release, which lists all databases
     reconnect();
     const each = world.ids.map((id) => {
       world.expect(id, 1, 100, others);
-      assert.match(new PumpedClient(cluster, id).askAndWait('MULTI', 'DBSIZE', 'EXEC'), /^\*1\|:60\|/);
+      assert.match(cluster.client(id).askAndWait('MULTI', 'DBSIZE', 'EXEC'), /^\*1\|:60\|/);
       cluster.trace.length = 0;
       world.expect(id, 0, 7, small);
       return cluster.trace.filter((line) => line.endsWith(' scan')).length;

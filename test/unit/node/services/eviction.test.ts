@@ -13,28 +13,27 @@ import { isEvictionTombstone } from '../../../../src/rows/eviction-tombstone.ts'
 import { isRowKey } from '../../../../src/rows/key.ts';
 import { isTombstone, rowTime } from '../../../../src/rows/row.ts';
 import { applyAt } from '../../../support/cluster-state.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { CommandCluster, type PumpedClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 import { elect } from '../../../support/pumped-logs.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const bytesMax = 100_000;
 const value = 'v'.repeat(950);
 const names = (prefix: string, count: number) => Array.from({ length: count }, (_, at) => `${prefix}${at}`);
 
 class Cache {
-  readonly cluster: PumpedCluster;
+  readonly cluster: CommandCluster;
   readonly client: PumpedClient;
 
   constructor(policy: EvictionPolicy, options: PumpedOptions = {}) {
-    this.cluster = new PumpedCluster({ updates: OPERATIONS, sizeLimit: { bytesMax, policy }, ...options });
-    this.client = new PumpedClient(this.cluster, 'n1');
+    this.cluster = new CommandCluster({ sizeLimit: { bytesMax, policy }, ...options });
+    this.client = this.cluster.client('n1');
     this.cluster.advance(1000, 20);
   }
 
   ask(command: string, at = 'n1'): string {
-    const client = at === 'n1' ? this.client : new PumpedClient(this.cluster, at);
+    const client = at === 'n1' ? this.client : this.cluster.client(at);
     return client.askAndWait(command).replace(/\|$/, '').replace('$-1', 'nil');
   }
 
@@ -478,7 +477,7 @@ describe('OBJECT', () => {
     const frequency = () => Number(cache.ask('OBJECT FREQ key', 'n3').slice(1));
     cache.fill(['key']);
     assert.equal(frequency(), 5);
-    const clients = [cache.client, new PumpedClient(cluster, 'n2')];
+    const clients = [cache.client, cluster.client('n2')];
     for (let round = 0; round < 100; round++) {
       clients[round % 2]!.ask(...new Array(10).fill('GET key'));
       cluster.advance(40, 20);

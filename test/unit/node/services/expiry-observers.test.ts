@@ -6,9 +6,8 @@ import { byteString } from '../../../../src/base/bytes.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { isTombstone } from '../../../../src/rows/row.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { CommandCluster, type PumpedClient } from '../../../support/pumped-commands.ts';
 
 const value = 'v'.repeat(100);
 const range = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
@@ -20,10 +19,10 @@ const setExpiring = (key: string, ms: number, count: number, prefix = 'f'): stri
   `HSETEX ${key} PX ${ms} FIELDS ${count} ${pairs(prefix, count)}`;
 
 class Store {
-  readonly cluster: PumpedCluster;
+  readonly cluster: CommandCluster;
 
   constructor(options: PumpedOptions = {}) {
-    this.cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', ...options });
+    this.cluster = new CommandCluster({ crossSlot: 'atomic', ...options });
     this.pass(1000);
   }
 
@@ -34,11 +33,14 @@ class Store {
   /** Returns the last reply. */
   ask(...commands: string[]): string {
     const id = this.cluster.ids.find((each) => this.cluster.machine(each).running)!;
-    return new PumpedClient(this.cluster, id).askAndWait(...commands).replace(/\|$/, '');
+    return this.cluster
+      .client(id)
+      .askAndWait(...commands)
+      .replace(/\|$/, '');
   }
 
   client(id: string, ...commands: string[]): PumpedClient {
-    const client = new PumpedClient(this.cluster, id);
+    const client = this.cluster.client(id);
     for (const command of commands) assert.doesNotMatch(client.askAndWait(command), /^-/, command);
     return client;
   }

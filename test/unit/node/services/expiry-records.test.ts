@@ -3,13 +3,10 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { ExpiryBacklog } from '../../../../src/node/services/events/expiry-backlog.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { clusterWithClient } from '../../../support/pumped-commands.ts';
 
 it('the report of an event from before the feed does not cancel the record of that expiry', (t) => {
-  const cluster = new PumpedCluster({ updates: OPERATIONS });
-  const client = new PumpedClient(cluster, 'n1');
+  const { cluster, client } = clusterWithClient('n1');
   client.askAndWait('SET early 1 PX 100');
   cluster.advance(500, 20);
   const { addRecord } = ExpiryBacklog.prototype;

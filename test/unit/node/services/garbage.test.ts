@@ -7,10 +7,9 @@ import type { EvictionPolicy } from '../../../../src/node/api/eviction.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { isHeadKey, isRowKey } from '../../../../src/rows/key.ts';
 import { isTombstone } from '../../../../src/rows/row.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { CommandCluster, type PumpedClient } from '../../../support/pumped-commands.ts';
 import { MultiSiteCluster, us } from '../../../support/pumped-sites.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const bytesMax = 200_000;
 const text = 'x'.repeat(60_000);
@@ -33,15 +32,14 @@ const ROUNDS: Record<string, readonly (string | number)[]> = {
   FLUSHDB: ['SELECT 1', 'FLUSHDB', `HSET k# ${fields}`, 'SELECT 0'],
 };
 
-function begin(options: PumpedOptions, policy?: EvictionPolicy): [PumpedCluster, PumpedClient] {
+function begin(options: PumpedOptions, policy?: EvictionPolicy): [CommandCluster, PumpedClient] {
   const limit = policy === undefined ? {} : { sizeLimit: { bytesMax, policy } };
-  const cluster = new PumpedCluster({ updates: OPERATIONS, crossSlot: 'atomic', ...limit, ...options });
-  cluster.advance(1000, 25);
-  return [cluster, new PumpedClient(cluster, cluster.ids.at(-1)!)];
+  const cluster = new CommandCluster({ crossSlot: 'atomic', ...limit, ...options }).settled(1000, 25);
+  return [cluster, cluster.client(cluster.ids.at(-1)!)];
 }
 
 /** Returns the most bytes of parts that a running node stores. */
-function partBytesOf(cluster: PumpedCluster): number {
+function partBytesOf(cluster: CommandCluster): number {
   const sizes = [...cluster.machines.values()].map(({ storage, running }) =>
     [...(running ? storage.entries : [])]
       .filter(([key, row]) => isRowKey(key) && !isHeadKey(key) && !isTombstone(row))
@@ -50,7 +48,7 @@ function partBytesOf(cluster: PumpedCluster): number {
   return Math.max(...sizes);
 }
 
-function run(cluster: PumpedCluster, client: PumpedClient, steps: readonly (string | number)[]): void {
+function run(cluster: CommandCluster, client: PumpedClient, steps: readonly (string | number)[]): void {
   for (let round = 0; round < 6; round++) {
     for (const step of steps) {
       if (typeof step === 'number') cluster.advance(step, 25);
@@ -130,7 +128,7 @@ describe('abandoned parts', () => {
     for (const id of cluster.ids) cluster.kill(id);
     cluster.advanceClocks(500);
     for (const id of cluster.ids) cluster.restart(id);
-    assert.equal(new PumpedClient(cluster, 'n1').askAndWait(`SET d ${text}`, `SET e ${text}`), '+OK|');
+    assert.equal(cluster.client('n1').askAndWait(`SET d ${text}`, `SET e ${text}`), '+OK|');
     cluster.advance(5000, 25);
     assert.equal(partBytesOf(cluster), 0);
   });
@@ -147,13 +145,13 @@ describe('abandoned parts', () => {
 
 describe('a large collection that was renewed across a network partition', () => {
   /** Returns the size of the hash after the partition, in which the first replica has seen it expire over a minute ago. */
-  function sizeAfter(cluster: PumpedCluster, key: string, renewer: string, isolate: () => void): string {
-    const client = new PumpedClient(cluster, 'n1');
+  function sizeAfter(cluster: CommandCluster, key: string, renewer: string, isolate: () => void): string {
+    const client = cluster.client('n1');
     client.askAndWait(`HSET ${key} ${fields}`, `PEXPIRE ${key} 5000`);
     cluster.advance(500, 50);
     isolate();
     cluster.advance(2000, 50);
-    assert.equal(new PumpedClient(cluster, renewer).askAndWait(`PERSIST ${key}`), ':1|');
+    assert.equal(cluster.client(renewer).askAndWait(`PERSIST ${key}`), ':1|');
     cluster.advance(70_000, 250);
     cluster.healAll();
     cluster.advance(10_000, 250);

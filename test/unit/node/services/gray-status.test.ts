@@ -10,8 +10,7 @@ import { advanceUntil, cutBetween, freeze } from '../../../support/pumped-faults
 import { SentinelCluster } from '../../../support/pumped-sentinels.ts';
 
 function begin() {
-  const cluster = new GrayCluster({ hasRespPorts: true, partitionCount: 16 });
-  cluster.advance(500, 50);
+  const cluster = new GrayCluster({ hasRespPorts: true, partitionCount: 16 }).settled(500, 50);
   const isReady = (id: string): boolean =>
     readinessOf(cluster.node(id), { fault: () => undefined }, cluster.node(id).status()).ready;
   const reasonsAt = (id: string): string[] =>
@@ -98,8 +97,10 @@ describe('a slow member', () => {
   });
 
   it('is no longer slow soon after a brief fault, however long the failure detector waits', () => {
-    const cluster = new GrayCluster({ partitionCount: 16, limits: { silenceMaxMs: 20_000 } });
-    cluster.advance(500, 50);
+    const cluster = new GrayCluster({ partitionCount: 16, limits: { silenceMaxMs: 20_000 } }).settled(
+      500,
+      50,
+    );
     cluster.impair('n3', 'slow links', 200);
     advanceUntil(cluster, () => cluster.node('n1').members()[2]!.slowMs > 0);
     cluster.recover('n3');

@@ -19,8 +19,7 @@ import { encodeRow, type RowBody } from '../../../../src/rows/row.ts';
 import { versionsOfRow } from '../../../../src/rows/siblings.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import { PumpedCluster, textBody } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { CommandCluster, PumpedClient } from '../../../support/pumped-commands.ts';
 
 /** Subscribes at a node, and returns the list that collects the events. */
 function subscriber(cluster: PumpedCluster, id: string): string[] {
@@ -352,7 +351,7 @@ describe('an expiry notification', () => {
 
 for (const create of ['SET a x', 'HSET a field x']) {
   test(`a delete right after the expiry causes an expired event, and no del event: ${create}`, () => {
-    const cluster = new PumpedCluster({ updates: OPERATIONS });
+    const cluster = new CommandCluster();
     enableEvents(cluster, 'n1', 'Egx');
     const client = new PumpedClient(cluster, 'n1');
     for (const lateMs of [1, 34, 67, 500]) {

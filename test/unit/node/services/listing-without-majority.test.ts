@@ -2,16 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { CommandCluster, type PumpedClient } from '../../../support/pumped-commands.ts';
 import { MultiSiteCluster, us } from '../../../support/pumped-sites.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 const listings = ['KEYS *', 'SCAN 0 COUNT 100', 'DBSIZE', 'RANDOMKEY'];
 
 /** Replaces a key at n1 while `cut` separates it from another node, and returns the replies of both to the listings. */
-function listed(cluster: PumpedCluster, other: string, cut: () => void) {
-  const [writer, reader] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, other)];
+function listed(cluster: CommandCluster, other: string, cut: () => void) {
+  const [writer, reader] = [cluster.client('n1'), cluster.client(other)];
   writer.askAndWait('SET old 1');
   cluster.advance(1000, 50);
   cut();
@@ -26,15 +24,15 @@ const refused = listings.map(() => '-TRYAGAIN');
 
 describe('a listing in a network partition', () => {
   it('is refused at a node that is alone', () => {
-    const cluster = new PumpedCluster({ updates: OPERATIONS });
+    const cluster = new CommandCluster();
     const replies = listed(cluster, 'n3', () => cluster.isolate('n3'));
     assert.deepEqual(replies, { majority: only('new'), minority: refused });
   });
 
   it('is still counted for INFO there', () => {
-    const cluster = new PumpedCluster({ updates: OPERATIONS });
+    const cluster = new CommandCluster();
     listed(cluster, 'n3', () => cluster.isolate('n3'));
-    assert.match(new PumpedClient(cluster, 'n3').askAndWait('INFO keyspace'), /db0:keys=1,/);
+    assert.match(cluster.client('n3').askAndWait('INFO keyspace'), /db0:keys=1,/);
   });
 
   it('is refused in a site that is alone', () => {

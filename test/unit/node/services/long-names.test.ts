@@ -7,13 +7,11 @@ import { ABBREVIATIONS } from '../../../../src/adapters/abbreviations.ts';
 import { byteString } from '../../../../src/base/bytes.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import { PART_LIMITS, type PartLimits } from '../../../../src/rows/parts.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { clusterWithClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 
 function begin(parts: PartLimits) {
-  const cluster = new PumpedCluster({ updates: OPERATIONS, limits: { parts } });
-  const client = new PumpedClient(cluster, 'n3');
+  const { cluster, client } = clusterWithClient('n3', { updates: OPERATIONS, limits: { parts } });
   const tag = `{${cluster.keyOf('n1', 'n2', 'n3')}}`;
   return { cluster, client, tag };
 }

@@ -16,14 +16,12 @@ import {
   UNCONFIRMED_MAX,
 } from '../../../../src/node/services/pubsub/missed-messages.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
+import { CommandCluster, PumpedClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
 
 /** The subscribers are at `n1`, and the publisher at `n2`. `heal` returns the names of the subscriptions that were told. */
 function start() {
-  const cluster = new PumpedCluster();
-  cluster.advance(1000);
+  const cluster = new PumpedCluster().settled(1000);
   const missed: Set<string> = new Set();
   const subscribe = (name: string, kind: TopicKind = TOPIC_CHANNEL): void => {
     const subscriber = { take: () => {}, onMissed: () => missed.add(name) };
@@ -97,8 +95,7 @@ describe('a subscriber', () => {
   });
 
   it('of another channel is not told of a burst of messages that are only late', () => {
-    const cluster = new PumpedCluster({ nodes: 3, sites: ['a', 'b', 'c'] });
-    cluster.advance(1000);
+    const cluster = new PumpedCluster({ nodes: 3, sites: ['a', 'b', 'c'] }).settled(1000);
     const missed: string[] = [];
     for (const name of ['busy', 'quiet']) {
       const subscriber = { take: () => {}, onMissed: () => missed.push(name) };
@@ -112,7 +109,7 @@ describe('a subscriber', () => {
   });
 
   it('keeps its connection for the repetition of an `expired` event that was lost in flight', (t) => {
-    const cluster = new PumpedCluster({ updates: OPERATIONS });
+    const cluster = new CommandCluster();
     // A detour would carry the frame again.
     cluster.disableDetours();
     cluster.advance(1000);

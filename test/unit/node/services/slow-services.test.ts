@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { GRAY_FAULTS, GrayCluster, type GrayFault } from '../../../support/gray-cluster.ts';
 import { SLOPPY_QUORUMS } from '../../../support/leaderless-policies.ts';
 import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { awaitReply, PumpedClient } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
@@ -13,15 +13,14 @@ const keys = ['a', 'b', 'c', 'd', 'e', 'f'];
 
 /** Makes n1 slow. It has a subscriber, and misses the writes of `keys` at n2. */
 function begin(fault: GrayFault, options: PumpedOptions = {}) {
-  const cluster = new GrayCluster({ nodes: 5, partitionCount: 16, updates: OPERATIONS, ...options });
-  cluster.advance(500, 50);
+  const cluster = new GrayCluster({ nodes: 5, partitionCount: 16, updates: OPERATIONS, ...options }).settled(
+    500,
+    50,
+  );
   new PumpedClient(cluster, 'n1').ask('SUBSCRIBE news');
   cluster.impair('n1', fault);
-  const askWithin = (msMax: number, command: string): string => {
-    const answer = new PumpedClient(cluster, 'n2').send(command);
-    advanceUntil(cluster, () => !answer.pending, msMax);
-    return shown(answer);
-  };
+  const askWithin = (msMax: number, command: string): string =>
+    awaitReply(cluster, new PumpedClient(cluster, 'n2').send(command), msMax);
   for (const key of keys) assert.equal(askWithin(2000, `SET ${key} 1`), '+OK|');
   return { cluster, askWithin };
 }

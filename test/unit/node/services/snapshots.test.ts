@@ -21,26 +21,29 @@ import type { SnapshotSend } from '../../../../src/node/services/snapshots/parti
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { SLOPPY_QUORUMS } from '../../../support/leaderless-policies.ts';
 import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
-import { PumpedCluster, type PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { elect } from '../../../support/pumped-logs.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
+import { electedKey } from '../../../support/pumped-logs.ts';
 
 const random = new Prng(1);
 const newCluster = (options: PumpedOptions = {}) =>
-  new PumpedCluster({ partitionCount: 16, updates: OPERATIONS, ...options });
+  new CommandCluster({ updates: OPERATIONS, partitionCount: 16, ...options });
 
 const readerWith = async (mutant: string | undefined): Promise<typeof original> =>
   mutant === undefined ? original : loadMutant(mutant, 'src/node/services/snapshots/cluster-snapshot.ts');
 
 /** Reaches each node directly, as `dure backup` does. */
-function directly(cluster: PumpedCluster): SnapshotSend {
+function directly(cluster: CommandCluster): SnapshotSend {
   return (id, request, done) => {
     if (cluster.machine(id).running) cluster.node(id).snapshotRequest(id, request, done);
     else done(new CodedError('unavailable', 'none', 'it is down'), undefined);
   };
 }
 
-function open(cluster: PumpedCluster, { send = directly(cluster), pageRows = 1024, module = original } = {}) {
+function open(
+  cluster: CommandCluster,
+  { send = directly(cluster), pageRows = 1024, module = original } = {},
+) {
   const result: { reader?: original.ClusterSnapshot; error?: CodedError | undefined } = {};
   openSnapshot({ nodes: cluster.ids, send, random }, (error, opened) => {
     result.error = error;
@@ -52,7 +55,7 @@ function open(cluster: PumpedCluster, { send = directly(cluster), pageRows = 102
 
 /** Returns each key's string, or the names in its collection. `afterBatch` gets the number of keys so far. */
 function readAll(
-  cluster: PumpedCluster,
+  cluster: CommandCluster,
   reader: original.ClusterSnapshot,
   afterBatch = (_keys: number) => {},
 ) {
@@ -74,7 +77,7 @@ function readAll(
   return found;
 }
 
-const snapshotOf = (cluster: PumpedCluster, module = original) =>
+const snapshotOf = (cluster: CommandCluster, module = original) =>
   readAll(cluster, open(cluster, { module }).reader!);
 
 /** Runs a scenario on the product, where it must return `expected`, and on a mutant, where it must not. */
@@ -93,7 +96,7 @@ describe('a snapshot', () => {
 
   it('shows the keys as they were when it was opened', () => {
     const cluster = newCluster();
-    const client = new PumpedClient(cluster, 'n1');
+    const client = cluster.client('n1');
     client.ask('SET changed old', 'SET deleted old', 'SET expired old PX 5', ['SADD', 'large', ...members]);
     cluster.advance(10);
     const { reader } = open(cluster, { pageRows: 2 });
@@ -113,7 +116,7 @@ describe('a snapshot', () => {
   it('is not bypassed by the synchronous writes of a single node', () => {
     const cluster = newCluster({ nodes: 1, policy: 'PA/EL' });
     cluster.machine('n1').storage.storeAtOnce();
-    const client = new PumpedClient(cluster, 'n1');
+    const client = cluster.client('n1');
     client.ask('SET key old');
     const { reader } = open(cluster);
     client.ask('SET key new');
@@ -142,7 +145,7 @@ describe('a snapshot', () => {
     const cluster = newCluster();
     cluster.mustWrite('n2', cluster.keyOf('n1'), 'old');
     cluster.isolate('n1');
-    const client = new PumpedClient(cluster, 'n2');
+    const client = cluster.client('n2');
     assert.match(client.ask('FLUSHALL'), /OK/);
     client.ask('SET later new');
     assert.deepEqual(snapshotOf(cluster), { later: 'new' });
@@ -169,8 +172,7 @@ describe('a snapshot', () => {
     ['new'],
     async (mutant) => {
       const cluster = newCluster();
-      const key = cluster.keyOf('n1');
-      elect(cluster, 'n1', key);
+      const key = electedKey(cluster, 'n1');
       cluster.mustWrite('n1', key, 'old');
       cluster.advance(500, 50);
       cluster.hold('n1', 'n3');
@@ -186,7 +188,7 @@ describe('a snapshot', () => {
   );
 
   /** Delays the first `open` for n3 until the returned function is called. */
-  function delayingOpen(cluster: PumpedCluster): [SnapshotSend, () => void] {
+  function delayingOpen(cluster: CommandCluster): [SnapshotSend, () => void] {
     let delayed: (() => void) | undefined;
     const send: SnapshotSend = (id, request, done) => {
       if (id !== 'n3' || delayed !== undefined || decodeRequest(request).request.type !== 'open')
@@ -279,7 +281,7 @@ describe('a snapshot', () => {
       // Without a leader, the rows of a transaction are sent individually.
       const cluster = newCluster({ ...(await nodesWithMutant(mutant)), policy: 'PA/EL' });
       const tag = `{${cluster.keyOf('n1')}}`;
-      const client = new PumpedClient(cluster, 'n1');
+      const client = cluster.client('n1');
       client.ask('MULTI', `SET ${tag}count 1`, `SADD ${tag}jobs 1`);
       cluster.machine('n1').storage.automatic = false;
       client.send('EXEC');
@@ -310,7 +312,7 @@ describe('a snapshot', () => {
       const { cluster, tag, read } = slotOfManyKeys();
       cluster.hold('n1', 'n2');
       cluster.hold('n1', 'n3');
-      new PumpedClient(cluster, 'n1').ask(`DURE.WITH PA/EL DO MSET ${tag}10 new ${tag}29 new`);
+      cluster.client('n1').ask(`DURE.WITH PA/EL DO MSET ${tag}10 new ${tag}29 new`);
       assert.throws(read, SnapshotOutdated);
     });
   });

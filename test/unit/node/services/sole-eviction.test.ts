@@ -3,22 +3,19 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bytesOf } from '../../../../src/base/bytes.ts';
-import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient } from '../../../support/pumped-commands.ts';
-import { OPERATIONS } from '../../../support/scripts.ts';
+import { CommandCluster } from '../../../support/pumped-commands.ts';
 
 /**
  * Writes `a` and `b` in one entry, runs a command, and lowers the limit before the log's next checkpoint. `b` cannot
  * be evicted, so the sweep keeps running.
  */
 function evictAfter(command: string) {
-  const cluster = new PumpedCluster({
+  const cluster = new CommandCluster({
     nodes: 1,
     partitionCount: 16,
-    updates: OPERATIONS,
     sizeLimit: { bytesMax: 100_000, policy: 'volatile-lru' },
   });
-  const ask = (line: string) => new PumpedClient(cluster, 'n1').askAndWait(line);
+  const ask = (line: string) => cluster.client('n1').askAndWait(line);
   cluster.advance(1000, 20);
   assert.equal(ask('MSET a old b old'), '+OK|');
   ask(command);

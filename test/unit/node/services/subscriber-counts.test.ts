@@ -7,7 +7,7 @@ import { Message, type Subscriber, TOPIC_CHANNEL } from '../../../../src/node/ap
 import { HELD_BYTES_MAX, HeldMessages } from '../../../../src/node/services/pubsub/held-messages.ts';
 import { GrayCluster } from '../../../support/gray-cluster.ts';
 import { PumpedCluster } from '../../../support/pumped-cluster.ts';
-import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
+import { awaitReply, CommandCluster, PumpedClient, shown } from '../../../support/pumped-commands.ts';
 import { advanceUntil } from '../../../support/pumped-faults.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 
@@ -25,18 +25,14 @@ function begin(previousMember?: string) {
   cluster.impair('n1', 'slow links', 300);
   cluster.advance(3000, 50);
   const publisher = new PumpedClient(cluster, 'n2');
-  const askWithin = (msMax: number, command: string, client = publisher): string => {
-    const answer = client.send(command);
-    advanceUntil(cluster, () => !answer.pending, msMax);
-    return shown(answer);
-  };
+  const askWithin = (msMax: number, command: string, client = publisher): string =>
+    awaitReply(cluster, client.send(command), msMax);
   return { cluster, clients, askWithin };
 }
 
 describe('a member that lags by more than SUBSCRIBE waits', () => {
   it('still sends its messages to a new subscriber, and counts it', () => {
-    const cluster = new GrayCluster({ nodes: 3, partitionCount: 8, updates: OPERATIONS });
-    cluster.advance(1000, 50);
+    const cluster = new GrayCluster({ nodes: 3, partitionCount: 8, updates: OPERATIONS }).settled(1000, 50);
     cluster.impair('n1', 'slow links', 1300);
     cluster.advance(6000, 50);
     const subscriber = new PumpedClient(cluster, 'n3');
@@ -103,8 +99,7 @@ describe('the subscribers of a slow member', () => {
   });
 
   it('are counted after it has become silent, and not after it has died', () => {
-    const cluster = new PumpedCluster();
-    cluster.advance(1000, 50);
+    const cluster = new PumpedCluster().settled(1000, 50);
     const clients = [0, 1].map(() => new PumpedClient(cluster, 'n1'));
     for (const client of clients) client.ask('SUBSCRIBE news');
     for (const id of ['n2', 'n3']) cluster.hold('n1', id);
@@ -141,8 +136,7 @@ describe('a member that stalls', () => {
 describe('a subscription that is not answered yet', () => {
   /** n2 knows of a second subscription to `news` at n1, which waits for n3. */
   function beginSecond() {
-    const cluster = new PumpedCluster();
-    cluster.advance(1000, 50);
+    const cluster = new PumpedCluster().settled(1000, 50);
     const { pubsub } = cluster.node('n1');
     const events: string[] = [];
     const subscriber: Subscriber = { take: ({ payload }) => events.push(byteString(payload.subarray(0, 8))) };
@@ -222,12 +216,11 @@ describe('an UNSUBSCRIBE in a transaction', () => {
     ['RESP3', ['HELLO 3', 'SUBSCRIBE news'], []],
   ] as const) {
     it(`waits for the peers, and is followed by no message from that time, in ${protocol}`, () => {
-      const cluster = new PumpedCluster({ updates: OPERATIONS });
-      cluster.advance(1000, 50);
+      const cluster = new CommandCluster().settled(1000, 50);
       new PumpedClient(cluster, 'n1').ask('SUBSCRIBE news');
       const client = new PumpedClient(cluster, 'n1');
       for (const line of before) client.ask(line);
-      const exec = ['MULTI', ...queued, 'UNSUBSCRIBE news', 'EXEC'].map((line) => client.send(line)).at(-1)!;
+      const exec = client.send('MULTI', ...queued, 'UNSUBSCRIBE news', 'EXEC');
       const { pubsub } = cluster.node('n1');
       // Let all but the last announcement be acknowledged.
       if (queued.length > 0) {
@@ -250,8 +243,7 @@ describe('an UNSUBSCRIBE in a transaction', () => {
 
 describe('announcements', () => {
   it('are not acknowledged after a gap until the full set has arrived', () => {
-    const cluster = new PumpedCluster();
-    cluster.advance(1000, 50);
+    const cluster = new PumpedCluster().settled(1000, 50);
     const { pubsub } = cluster.node('n1');
     const counts: number[] = [];
     const subscriber = { take: () => {} };
@@ -270,8 +262,7 @@ describe('announcements', () => {
   });
 
   it('of 100,000 subscribers that come or go together have one entry', () => {
-    const cluster = new PumpedCluster();
-    cluster.advance(1000, 50);
+    const cluster = new PumpedCluster().settled(1000, 50);
     const { pubsub } = cluster.node('n1');
     const subscribers = Array.from({ length: 100_000 }, () => ({ take: () => {} }));
     let bytes = 0;
