@@ -199,7 +199,7 @@ export const COLLECTION_MUTANTS: readonly Mutant[] = [
     description: 'the expired fields in the parts of a hash are removed only by a later write',
     patches: [
       {
-        file: 'src/rows/collection.ts',
+        file: 'src/rows/row-encoder.ts',
         original: 'if (!assigned.has(part)) assigned.set(part, []);',
         mutated: ';',
       },
