@@ -17,11 +17,11 @@ import type { ClientEvents, Listener } from './events.ts';
 import type { ClientMetrics } from './metrics.ts';
 import { NearCache } from './near-cache.ts';
 import { publishOperation, scriptOperation } from './operations.ts';
-import { CALL_NAMES, checkOptionNames, PUBLISH_NAMES, SPACE_NAMES } from './option-names.ts';
+import { CALL_NAMES, checkOptionNames, PUBLISH_NAMES } from './option-names.ts';
 import { type ConnectOptions, checkNearCache, routerOptionsOf } from './options.ts';
 import { RemoteStore } from './remote-store.ts';
 import { argumentsOf, type Keys, type RunOptions, type Script, type ScriptArgument } from './script.ts';
-import { Space, type SpaceOptions } from './space.ts';
+import { Space, type SpaceOptions, spaceOptionsOf } from './space.ts';
 import type { Store } from './store.ts';
 import {
   encodeMessage,
@@ -112,15 +112,8 @@ export class Client<T> extends Space<T> {
    * a space uses JSON, no resolver and no TTL of its own.
    */
   space<U>(prefix: string, options: Partial<SpaceOptions<U>> = {}): Space<U> {
-    checkOptionNames(options, SPACE_NAMES);
-    const spaceOptions: SpaceOptions<U> = {
-      codec: options.codec ?? jsonCodec<U>(),
-      merge: options.merge,
-      consistency: options.consistency,
-      ttlMs: options.ttlMs,
-      repeatWrites: options.repeatWrites ?? this.#defaults.repeatWrites,
-      documents: options.documents,
-    };
+    // The space applies the client's consistency itself.
+    const spaceOptions = spaceOptionsOf(options, { repeatWrites: this.#defaults.repeatWrites });
     return new Space<U>(this.#store, this.#near, prefix, spaceOptions, this.#consistency);
   }
 

@@ -4,7 +4,7 @@
  */
 
 import type { CallOptions } from './call.ts';
-import { type Codec, decodeWith, encodeWith } from './codec.ts';
+import { type Codec, decodeWith, encodeWith, jsonCodec } from './codec.ts';
 import { Collections } from './collections.ts';
 import type { Consistency } from './consistency.ts';
 import { CallerLimitError, sharedDeadline, withDeadline } from './deadlines.ts';
@@ -24,6 +24,7 @@ import {
   CALL_NAMES,
   checkOptionNames,
   SCAN_NAMES,
+  SPACE_NAMES,
   UPDATE_NAMES,
 } from './option-names.ts';
 import { RequestPolicy } from './request-policy.ts';
@@ -67,6 +68,22 @@ export interface SpaceOptions<T> {
    * write fails with `WRONGTYPE` if its key holds another type. Default: false.
    */
   readonly documents?: boolean | undefined;
+}
+
+/** Checks the options given to `space`, and fills in the defaults. @param inherited those of the client or node */
+export function spaceOptionsOf<T>(
+  options: Partial<SpaceOptions<T>>,
+  inherited: Pick<SpaceOptions<unknown>, 'consistency' | 'repeatWrites'>,
+): SpaceOptions<T> {
+  checkOptionNames(options, SPACE_NAMES);
+  return {
+    merge: options.merge,
+    ttlMs: options.ttlMs,
+    documents: options.documents,
+    codec: options.codec ?? jsonCodec<T>(),
+    consistency: options.consistency ?? inherited.consistency,
+    repeatWrites: options.repeatWrites ?? inherited.repeatWrites,
+  };
 }
 
 /** Options of `get`. */

@@ -8,14 +8,13 @@
 
 import { ChangeFeed } from '../client/changes.ts';
 import type { CloseOptions, PublishOptions } from '../client/client.ts';
-import { jsonCodec } from '../client/codec.ts';
 import { consistencyArgs } from '../client/consistency.ts';
 import { withDeadline } from '../client/deadlines.ts';
 import { DureError } from '../client/errors.ts';
 import { Emitter, type Listener } from '../client/events.ts';
-import { CALL_NAMES, checkOptionNames, PUBLISH_NAMES, SPACE_NAMES } from '../client/option-names.ts';
+import { CALL_NAMES, checkOptionNames, PUBLISH_NAMES } from '../client/option-names.ts';
 import type { Keys, RunOptions, Script, ScriptArgument } from '../client/script.ts';
-import type { SpaceOptions } from '../client/space.ts';
+import { type SpaceOptions, spaceOptionsOf } from '../client/space.ts';
 import {
   encodeMessage,
   type MessageListener,
@@ -98,15 +97,7 @@ export class EmbeddedNode<T> extends LocalSpace<T> {
    * space uses JSON, no resolver and no TTL of its own.
    */
   space<U>(prefix: string, options: Partial<SpaceOptions<U>> = {}): LocalSpace<U> {
-    checkOptionNames(options, SPACE_NAMES);
-    return new LocalSpace<U>(this.#store, prefix, {
-      codec: options.codec ?? jsonCodec<U>(),
-      merge: options.merge,
-      consistency: options.consistency ?? this.#defaults.consistency,
-      ttlMs: options.ttlMs,
-      repeatWrites: options.repeatWrites ?? this.#defaults.repeatWrites,
-      documents: options.documents,
-    });
+    return new LocalSpace<U>(this.#store, prefix, spaceOptionsOf(options, this.#defaults));
   }
 
   /** Subscribes to channels or channel patterns across the whole cluster, like `Client.subscribe`. */

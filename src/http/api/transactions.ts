@@ -31,6 +31,7 @@ import { BODIES, QUERIES, type TransactionOperation, validateQuery } from './sch
 import type { UserNode } from './user-node.ts';
 import { keyField, valueField } from './value-json.ts';
 import { HOLDS_DOCUMENT } from './write-errors.ts';
+import { conditionSteps } from './write-steps.ts';
 
 /** Relative to `/v1`. */
 export const TRANSACTIONS_ROUTE = '/transactions';
@@ -148,25 +149,11 @@ function plainSteps(
  * Returns the steps that check a precondition. @throws Problem if the ETags cannot be used in a transaction
  */
 function preconditionSteps(key: ByteString, condition: Precondition, at: number): readonly Step[] {
-  const step = (name: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, name, argument });
-  switch (condition.kind) {
-    case 'any':
-      return [];
-    case 'absent':
-      return [step('ABSENT')];
-    case 'present':
-      return [step('EXISTS')];
-    case 'seen': {
-      const { contexts, alive } = condition;
-      const [context, ...others] = contexts;
-      if (context === undefined) throw transactionFailed([{ operation: at, detail: NO_USABLE_ETAG }]);
-      if (others.length > 0) {
-        const words = 'ifMatch in a transaction takes one ETag, not several';
-        throw notWritten('invalid', `operation ${at}: ${words}`);
-      }
-      return [step('VERSION', context), ...(alive ? [step('EXISTS')] : [])];
-    }
-  }
+  if (condition.kind === 'seen' && condition.contexts.length === 0)
+    throw transactionFailed([{ operation: at, detail: NO_USABLE_ETAG }]);
+  if (condition.kind === 'seen' && condition.contexts.length > 1)
+    throw notWritten('invalid', `operation ${at}: ifMatch in a transaction takes one ETag, not several`);
+  return conditionSteps(key, condition);
 }
 
 const details: Readonly<Partial<Record<StepName, string>>> = {
