@@ -65,8 +65,8 @@ export function crc32Short(bytes: Uint8Array, start: number, end: number, seed: 
 }
 
 /** Returns the CRC-32 of a byte string. */
-export function crc32Text(text: ByteString, seed = 0): number {
-  let c = ~seed;
+export function crc32Text(text: ByteString): number {
+  let c = ~0;
   for (let i = 0; i < text.length; i++) c = table[(c ^ text.charCodeAt(i)) & 0xff]! ^ (c >>> 8);
   return ~c >>> 0;
 }

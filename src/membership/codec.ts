@@ -17,9 +17,6 @@ import { CodedError } from '../base/errors.ts';
 import { murmur3 } from '../base/murmur3.ts';
 import { type GossipEntry, type GossipStatus, INCARNATION_MAX } from './entry.ts';
 
-/** Size of an entry without its member; six more bytes if the member is rebuilding. */
-export const ENTRY_BYTES = 25;
-
 const formNamed = 2;
 const formNumbered = 3;
 

@@ -9,7 +9,6 @@ import * as fc from 'fast-check';
 import { loadMutant } from '../../sim/mutants/load.ts';
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
-import { ENTRY_BYTES } from '../../src/membership/codec.ts';
 import {
   bootNumberOfStart,
   copyEntry,
@@ -223,7 +222,9 @@ test('a message has the same size bound in any cluster, and a damaged one throws
     for (let i = 1; i < Math.min(size, 30); i++) list.accuse(i, STATUS_DOWN);
     const writer = new ByteWriter();
     if (size > 1) list.write(writer, 1);
-    assert.ok(writer.length <= 5 + ENTRY_BYTES + 1 + 8 * (ENTRY_BYTES + 5), `${writer.length} bytes`);
+    /** The size of an entry without its member. */
+    const entryBytes = 25;
+    assert.ok(writer.length <= 5 + entryBytes + 1 + 8 * (entryBytes + 5), `${writer.length} bytes`);
   }
   const world = new Lists(5);
   for (let i = 0; i < 3; i++) world.deliver(world.message(1, 0), 1, 0);

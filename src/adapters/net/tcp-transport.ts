@@ -45,8 +45,6 @@ import {
 } from './outbound-connection.ts';
 import type { PeerTls } from './peer-tls.ts';
 
-export type { TransportTimes } from './outbound-connection.ts';
-
 /**
  * An attempt during a network partition times out before TCP's first retransmission (1 s), and the next
  * follows immediately. A healed link is therefore in use within a second, however long the outage.

@@ -15,7 +15,6 @@
  * Other values are overwritten in place if the size matches, so most updates create no garbage.
  */
 
-import { type ByteString, byteString } from '../../base/bytes.ts';
 import type { PackedKey } from '../../base/packed-key.ts';
 import { ROW_OFFSET, ROW_SLAB, ROW_WORDS, type RowTable } from './row-table.ts';
 
@@ -99,14 +98,6 @@ export class ByteArena {
     const table = this.#table.words;
     const slab = this.#slabs[table[row * ROW_WORDS + ROW_SLAB]!]!;
     return slab.words[table[row * ROW_WORDS + ROW_OFFSET]! + 2]!;
-  }
-
-  key(row: number): ByteString {
-    const table = this.#table.words;
-    const slab = this.#slabs[table[row * ROW_WORDS + ROW_SLAB]!]!;
-    const at = table[row * ROW_WORDS + ROW_OFFSET]!;
-    const first = (at + headerWords) * 4;
-    return byteString(slab.bytes, first, first + slab.words[at + 1]!);
   }
 
   /** Stores a record for `row`, which must be new or released. */

@@ -47,7 +47,6 @@ test('every form of CRC-32 equals that of zlib, in one call or incrementally', a
       assert.equal(crc32Text(byteString(bytes)), expected);
       assert.equal(crc32(bytes.subarray(cut), crc32(bytes.subarray(0, cut))), expected);
       assert.equal(crc32Short(bytes, cut, bytes.length, crc32Short(bytes, 0, cut, 0)), expected);
-      assert.equal(crc32Text(byteString(bytes, cut), crc32(bytes.subarray(0, cut))), expected);
     }),
   );
 });

@@ -10,8 +10,9 @@ import { bytesOf } from '../../../src/base/bytes.ts';
 import type { CodedError } from '../../../src/base/errors.ts';
 import type { WriteEvent } from '../../../src/causality/version-set.ts';
 import { LOG_SILENT } from '../../../src/ports/log.ts';
+import type { MergeSource } from '../../../src/replica/merge-sources.ts';
 import { horizonOfRow, mergeReadRepair } from '../../../src/replica/read-repair-write.ts';
-import { type MergeSource, Replica } from '../../../src/replica/replica.ts';
+import { Replica } from '../../../src/replica/replica.ts';
 import { rowKeyOf, rowKeySlot } from '../../../src/rows/key.ts';
 import {
   encodeRow,
