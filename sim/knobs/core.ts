@@ -89,7 +89,7 @@ export const CORE_THRESHOLDS: Thresholds = {
   'engine/write-throttle.ts': { iterationCostMax: [50, 200] },
   'membership/relays.ts': { relaysMax: [1, 2] },
   'rows/chunked-string.ts': { STRING_STEP_BYTES: [8, 100] },
-  'rows/collection.ts': { stepBytes: [1, 200] },
+  'rows/collection-view.ts': { stepBytes: [1, 200] },
   'rows/entry-index.ts': { stepItems: [1, 3] },
   'rows/feed-commands.ts': { ELEMENT_ARGUMENTS_MAX: [2, 4], ELEMENT_BYTES_MAX: [1, 50] },
   'rows/feed-rows.ts': { fragmentBytes: [40, 150], LARGE_VALUE_BYTES_MIN: [1, 10] },

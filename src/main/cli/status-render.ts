@@ -8,6 +8,7 @@
  * severity, but the text always carries the same information.
  */
 
+import { styleText } from 'node:util';
 import { formatBytes, formatCount, formatDuration, plural } from '../../base/format.ts';
 import type {
   ClusterView,
@@ -61,15 +62,7 @@ type Row = readonly NodeView[];
 
 const tonesWorstFirst: readonly Tone[] = ['bad', 'warn', 'dim'];
 
-const codes: Readonly<Record<Tone, string>> = {
-  plain: '',
-  good: '\x1b[32m',
-  warn: '\x1b[33m',
-  bad: '\x1b[31m',
-  dim: '\x1b[2m',
-  bold: '\x1b[1m',
-};
-const reset = '\x1b[0m';
+const styles = { good: 'green', warn: 'yellow', bad: 'red', dim: 'dim', bold: 'bold' } as const;
 const none: Cell = { text: '-', tone: 'dim' };
 const indent = 2;
 const gap = 2;
@@ -238,7 +231,8 @@ function legendOf(columns: readonly Column[]): string {
 type Paint = (text: string, tone: Tone) => string;
 
 function painted(text: string, tone: Tone): string {
-  return tone === 'plain' ? text : `${codes[tone]}${text}${reset}`;
+  // `RenderOptions.color` has decided already, and the output need not go to stdout.
+  return tone === 'plain' ? text : styleText(styles[tone], text, { validateStream: false });
 }
 
 function unpainted(text: string): string {

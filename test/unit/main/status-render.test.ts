@@ -502,7 +502,7 @@ All is well.
     cluster.down('n3', 200_000);
     const report = cluster.report();
     const colored = render(report, 120, true);
-    assert.ok(colored.includes('\x1b[31mdown\x1b[0m'), 'down is red');
+    assert.ok(colored.includes('\x1b[31mdown\x1b[39m'), 'down is red');
     assert.ok(colored.includes('\x1b[33m!  n3 is down'), 'a warning is yellow');
     assert.equal(colored.replace(/\x1b\[\d*m/g, ''), render(report, 120));
     assert.ok(!render(report, 120).includes('\x1b'));
