@@ -657,10 +657,7 @@ export class SimNetwork {
     const [dialer, acceptor] = [this.#hosts[from]!.clusterCheck(from), this.#hosts[to]!.clusterCheck(to)];
     const [ofDialer, ofAcceptor] = [dialer.introduction, acceptor.introduction];
     if (ofDialer === undefined || ofAcceptor === undefined) return false;
-    const refusals = [
-      acceptor.admit(this.#ids[from]!, ofDialer),
-      dialer.admit(this.#ids[to]!, ofAcceptor),
-    ];
+    const refusals = [acceptor.admit(this.#ids[from]!, ofDialer), dialer.admit(this.#ids[to]!, ofAcceptor)];
     // A node whose introduction has changed meanwhile has closed its connections, including this one.
     const isCurrent =
       dialer.introduction?.kind === ofDialer.kind && acceptor.introduction?.kind === ofAcceptor.kind;

@@ -2,7 +2,7 @@
 
 /** Formats a count with thousands separators: `12,345`. */
 export function formatCount(count: number): string {
-  return count.toLocaleString('en-US', { maximumFractionDigits: 0, signDisplay: 'negative' });
+  return String(Math.round(count)).replace(/\B(?=(\d{3})+$)/g, ',');
 }
 
 /** Formats a count with its noun: `1 row`, `3 rows`, `no rows`. */

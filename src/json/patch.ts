@@ -14,7 +14,6 @@
 
 import { type ByteString, byteString, bytesOf, equalBytes } from '../base/bytes.ts';
 import { JsonError, numberText, stringText } from './canonical.ts';
-import { isDigit } from './scanner.ts';
 import { exactJson } from './exact.ts';
 import { mergePatched } from './merge-patch.ts';
 import {
@@ -27,6 +26,7 @@ import {
   type ScanBudget,
   spanAt,
 } from './pointer.ts';
+import { isDigit } from './scanner.ts';
 import {
   type Child,
   childrenOf,
