@@ -147,6 +147,12 @@ const readyWithinUs = 10_000_000;
 /** Maximum backlog of a slow machine, in microseconds. */
 const BACKLOG_MAX_US = 600_000;
 
+/**
+ * A longer chain of iterations, in which no time passes, counts as endless. Finite chains are longest under knobs: a scan may read
+ * one row in each iteration, and its whole slot again for each key.
+ */
+export const CHAINED_ITERATIONS_MAX = 100_000;
+
 export class Cluster {
   readonly machines: readonly Machine[];
   readonly network: SimNetwork;
@@ -543,7 +549,8 @@ export class Cluster {
   #endIteration(machine: Machine): void {
     // An iteration may request another, but an endless chain is a bug.
     for (let round = 0; machine.woken && machine.node && machine.isLoopRunning; round++) {
-      if (round === 1000) throw new Error('the node requested 1000 iterations in a row');
+      if (round === CHAINED_ITERATIONS_MAX)
+        throw new Error(`the node requested ${round} iterations in a row`);
       machine.woken = false;
       this.#trace.add(this.#schedule.now, EVENT.endIteration, machine.index, 0, 0);
       machine.node.endIteration();

@@ -1,10 +1,10 @@
-/** Simulated machines: a slow CPU, and a graceful stop. */
+/** Simulated machines: a slow CPU, chains of iterations, and a graceful stop. */
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { drawPlan } from '../../../sim/plans/plan.ts';
 import { simMembers, simOptions } from '../../../sim/run.ts';
-import { Cluster, type SimulatedNode } from '../../../sim/world/cluster.ts';
+import { CHAINED_ITERATIONS_MAX, Cluster, type SimulatedNode } from '../../../sim/world/cluster.ts';
 import { DISK_PROFILE_IDLE } from '../../../sim/world/disk.ts';
 import { Schedule } from '../../../sim/world/schedule.ts';
 import { Trace } from '../../../sim/world/trace.ts';
@@ -18,12 +18,14 @@ interface Fixture {
   readonly handled: number[];
 }
 
-/** Starts one machine with an idle node, and runs until its storage is open. */
-function newFixture(): Fixture {
+/**
+ * Starts one machine with an idle node, and runs until its storage is open.
+ * @param hasWork called on each tick and at the end of each iteration; true requests an iteration
+ */
+function newFixture(hasWork = (): boolean => false): Fixture {
   const schedule = new Schedule();
   const plan = { ...drawPlan(1, {}), nodes: 1, n: 1, r: 1, w: 1 };
   const handled: number[] = [];
-  const idle = { start: (done: () => void) => done(), tick: () => {}, endIteration: () => {} };
   const config = {
     seed: 1,
     ids: simMembers(1).map((member) => member.id),
@@ -34,7 +36,16 @@ function newFixture(): Fixture {
     tickUs: 1_000_000_000,
     iterationUs: 0,
   };
-  const cluster = new Cluster(schedule, new Trace(), config, () => idle as unknown as SimulatedNode);
+  const cluster = new Cluster(schedule, new Trace(), config, (_options, { eventLoop }) => {
+    const step = (): void => {
+      if (hasWork()) eventLoop.wake();
+    };
+    return {
+      start: (done: () => void) => done(),
+      tick: step,
+      endIteration: step,
+    } as unknown as SimulatedNode;
+  });
   cluster.start(0);
   schedule.runUntil(openedAtMs * 1000);
   return { schedule, cluster, handled };
@@ -89,6 +100,25 @@ describe('a slow machine', () => {
     schedule.runUntil(openedAtMs * 1000 + 200_000);
     assert.equal(handled.length, 3);
     assert.ok(handled[1]! >= 100);
+  });
+});
+
+describe('a chain of iterations without an input', () => {
+  function faultsOf(iterations: number): readonly string[] {
+    let left = 0;
+    const { cluster } = newFixture(() => left-- > 0);
+    left = iterations;
+    cluster.input(cluster.machines[0]!, (node) => node.tick());
+    return cluster.faults;
+  }
+
+  it('may list 200 keys with pages of one key and reads of one row', () => {
+    assert.deepEqual(faultsOf(200 * 200), []);
+  });
+
+  it('is reported as endless only beyond the limit', () => {
+    assert.deepEqual(faultsOf(CHAINED_ITERATIONS_MAX), []);
+    assert.match(faultsOf(CHAINED_ITERATIONS_MAX + 1).join(), /iterations in a row/);
   });
 });
 
