@@ -250,15 +250,14 @@ export const KEYS_COMMANDS: readonly CommandSpec[] = commandFamily('generic', [
         name: 'freq',
         since: '4.0.0',
         summary: 'Get the logarithmic access frequency counter of a Redis object',
-        differs: 'Available only with the memory engine and an LFU policy, on a replica of the key.',
+        differs: 'Needs an LFU policy. See [eviction](../operating/caching.md).',
       },
       {
         ...inspect,
         name: 'idletime',
         since: '2.2.3',
         summary: 'Get the time since a Redis object was last accessed',
-        differs:
-          'Available only with the memory engine, on a replica of the key. Otherwise it returns an error.',
+        differs: 'Covers the accesses at all nodes. See [eviction](../operating/caching.md).',
       },
       {
         ...inspect,

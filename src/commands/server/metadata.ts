@@ -115,7 +115,7 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = commandFamily('server', [
         syntax: '(data=parameter value)...',
         order: 'barrier',
         differs:
-          'Applies to this node until it restarts; the configuration file is not rewritten. The exception is `notify-keyspace-events`, which applies to all nodes and is persisted: see [publish and subscribe](../coding/publish-subscribe.md).',
+          'Applies to this node until it restarts; the configuration file is not rewritten. The exceptions are [`notify-keyspace-events`](../coding/publish-subscribe.md) and [`maxmemory` with its policy](../operating/caching.md), which apply to all nodes and are persisted.',
       },
       {
         name: 'resetstat',
