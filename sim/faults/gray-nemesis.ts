@@ -5,6 +5,7 @@
 
 import { Prng } from '../../src/base/prng.ts';
 import { WIDE_KEY } from '../../src/ring/slots.ts';
+import { rejoinMsMax } from '../plans/liveness-plan.ts';
 import type { GrayFault, Plan } from '../plans/plan-types.ts';
 import type { Cluster, Machine } from '../world/cluster.ts';
 import { hasRole, type LeaderChange, replicasOf, watchLeaders } from '../world/leaders.ts';
@@ -14,6 +15,7 @@ import { restartWhenSafe, startAndAwaitReady } from './rolling-restart.ts';
 
 /** A fault waits so long for a candidate, and then hits the leader. A candidacy lasts about one round trip. */
 const candidateWait = { maxUs: 700_000, pollUs: 100 } as const;
+const diskCheckPollUs = 10_000;
 /** A starved process runs for this long at a time. */
 const sliceUs = { min: 2000, max: 10_000 } as const;
 
@@ -30,11 +32,21 @@ export interface Onset {
   readonly text: string;
 }
 
+/**
+ * The period in which a group of three has two faulty members, because one was killed to cause an election. It ends when that one has
+ * started and checked its disk, or should have by `rejoinMsMax`.
+ */
+export interface DoubleFault {
+  readonly from: Micros;
+  readonly until: Micros;
+}
+
 /** What happened in a liveness plan until its faults were healed. */
 export interface LivenessRecord {
   readonly isRestarting: boolean;
   readonly onsets: readonly Onset[];
   readonly leaderChanges: readonly LeaderChange[];
+  readonly doubleFault?: DoubleFault | undefined;
 }
 
 export class GrayNemesis {
@@ -44,10 +56,13 @@ export class GrayNemesis {
   readonly #trace: Trace;
   readonly #cluster: Cluster;
   readonly #faults: readonly GrayFault[];
+  readonly #canSpareTwo: boolean;
   readonly #prng: Prng;
   readonly #onsets: Onset[] = [];
   readonly #victims: Set<Machine> = new Set();
   #leaderChanges: readonly LeaderChange[] = [];
+  /** When the killed node started again, and when it had checked its disk. */
+  #revival: { readonly death: Onset; readonly at: Micros; checkedAt: Micros } | undefined = undefined;
   #isOver = false;
 
   /** @param plan must have `liveness` */
@@ -56,6 +71,7 @@ export class GrayNemesis {
     this.#trace = trace;
     this.#cluster = cluster;
     this.#faults = plan.liveness!.faults;
+    this.#canSpareTwo = plan.n >= 5;
     this.#prng = new Prng(plan.seed ^ 0x67726179);
   }
 
@@ -72,7 +88,20 @@ export class GrayNemesis {
   heal(): LivenessRecord {
     this.#isOver = true;
     for (const { disk } of this.#cluster.machines) disk.volume.recover();
-    return { isRestarting: this.isRestarting, onsets: this.#onsets, leaderChanges: [...this.#leaderChanges] };
+    return {
+      isRestarting: this.isRestarting,
+      onsets: this.#onsets,
+      leaderChanges: [...this.#leaderChanges],
+      doubleFault: this.#doubleFault,
+    };
+  }
+
+  get #doubleFault(): DoubleFault | undefined {
+    if (this.#revival === undefined || this.#canSpareTwo) return undefined;
+    const { death, at, checkedAt } = this.#revival;
+    const others = this.#onsets.filter((onset) => onset !== death && onset.unhealthy.length > 0);
+    const dueAt = at + 1000 * rejoinMsMax(others.map(({ fault }) => fault));
+    return { from: death.at, until: Math.min(checkedAt, dueAt) };
   }
 
   #aim(fault: GrayFault, until: Micros): void {
@@ -198,6 +227,13 @@ export class GrayNemesis {
     startAndAwaitReady(this.#schedule, this.#cluster, machine, () => {
       onset.until = this.#schedule.now;
     });
+    const revival = { death: onset, at: this.#schedule.now, checkedAt: Infinity };
+    this.#revival = revival;
+    const poll = (): void => {
+      if (machine.ready) revival.checkedAt = this.#schedule.now;
+      else if (!this.#isOver) this.#schedule.after(diskCheckPollUs, poll);
+    };
+    poll();
   }
 
   #degradeLink({ kind, amount }: GrayFault, from: number, to: number): void {

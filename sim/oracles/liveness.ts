@@ -5,6 +5,9 @@
  * - from two seconds after a fault began, nine of ten requests are about as fast as they were before it. A member that adds
  *   little may be tolerated, and each of a request's round trips may then wait for it.
  *
+ * While two members of three are faulty (`DoubleFault`), a request may fail or fall back, and both periods of two seconds begin only
+ * afterwards. A request that fails even later is still reported.
+ *
  * The same holds during a rolling restart, for the nodes that are ready.
  *
  * If all nodes are slow alike, no member is better than its leader, so each group may change its leader at most once.
@@ -14,9 +17,10 @@ import type { LivenessRecord, Onset } from '../faults/gray-nemesis.ts';
 import { addedMsOf, PAUSE_MS_MAX } from '../plans/liveness-plan.ts';
 import { raceWindowMsOf } from '../plans/plan-types.ts';
 import { FAULTS } from '../world/health.ts';
+import type { Micros } from '../world/schedule.ts';
 import { describeOp, type Finding, type RunRecord } from './oracle.ts';
 import { describeTransfer } from './serializable.ts';
-import { couldWork, isFailureExcused, type Request, timeLimitMs } from './service.ts';
+import { couldWork, doubleFaultMs, isFailureExcused, type Request, timeLimitMs } from './service.ts';
 
 /** A member that adds up to so many milliseconds to a round trip need not be avoided. */
 const toleratedMs = 100;
@@ -49,18 +53,24 @@ function lostLeaders({ onsets, leaderChanges }: LivenessRecord): string[] {
     });
 }
 
-function lostService(run: RunRecord, { onsets, isRestarting }: LivenessRecord): string[] {
+function lostService(run: RunRecord, { onsets, isRestarting, doubleFault }: LivenessRecord): string[] {
   const served = requestsOf(run).filter((request) =>
     request.error === undefined
       ? !run.health.had(request.node, FAULTS, request.invokedAt, request.returnedAt)
       : !isFailureExcused(run, request),
   );
-  const failed = served.filter(({ error }) => error !== undefined);
+  const failed = served.filter(
+    (request) =>
+      request.error !== undefined &&
+      (doubleFaultMs(run, request) === 0 || request.tookMs > timeLimitMs(run, request)),
+  );
+  const isInDoubleFault = (at: Micros): boolean =>
+    doubleFault !== undefined && doubleFault.from <= at && at <= doubleFault.until;
   const late = served.filter(
     (request) => request.error === undefined && request.tookMs > timeLimitMs(run, request),
   );
   const fallbacks = run.fallbacks.filter(
-    ({ node, at }) => at < run.chaosEndedAt && couldWork(run, node, at, at),
+    ({ node, at }) => at < run.chaosEndedAt && couldWork(run, node, at, at) && !isInDoubleFault(at),
   );
   return [
     ...failed
@@ -80,10 +90,15 @@ function lostService(run: RunRecord, { onsets, isRestarting }: LivenessRecord): 
   ];
 }
 
-function lastingDelay({ plan }: RunRecord, onsets: readonly Onset[], served: readonly Served[]): string[] {
+function lastingDelay(
+  { plan, liveness }: RunRecord,
+  onsets: readonly Onset[],
+  served: readonly Served[],
+): string[] {
   if (onsets.length === 0) return [];
   const before = served.filter(({ returnedAt }) => returnedAt < onsets[0]!.at);
-  const after = served.filter(({ invokedAt }) => invokedAt >= onsets.at(-1)!.at + 1000 * PAUSE_MS_MAX);
+  const since = Math.max(onsets.at(-1)!.at, liveness?.doubleFault?.until ?? 0);
+  const after = served.filter(({ invokedAt }) => invokedAt >= since + 1000 * PAUSE_MS_MAX);
   // A shrunk plan may have too few requests for a measurement.
   const normalMs = before.length < 10 ? roundTripsMax * raceWindowMsOf(plan) : p90Of(before);
   const addedMs = onsets.map(({ fault }) => addedMsOf(fault)).filter((ms) => ms <= toleratedMs);

@@ -18,7 +18,8 @@ import type { RunRecord } from './oracle.ts';
 export type Request = Pick<OpRecord, 'node' | 'invokedAt' | 'returnedAt'> &
   Partial<Pick<OpRecord, 'kind' | 'code' | 'deadlines' | 'isForeign' | 'hasId'>>;
 
-type World = Pick<RunRecord, 'plan' | 'health' | 'lackedMajority' | 'longWork'>;
+type World = Pick<RunRecord, 'plan' | 'health' | 'lackedMajority' | 'longWork'> &
+  Partial<Pick<RunRecord, 'liveness'>>;
 
 /** The failure detector declares a member down within so many milliseconds. */
 const verdictMs = 6 * NODE_LIMITS_DEFAULT.silenceMaxMs;
@@ -51,7 +52,8 @@ export function isFailureExcused({ health }: Pick<World, 'health'>, request: Req
 export function timeLimitMs(world: World, request: Request): number {
   const { plan, health } = world;
   const { node, invokedAt, returnedAt, deadlines } = request;
-  if (plan.liveness !== undefined && !health.had(node, FAULTS, invokedAt, returnedAt)) return PAUSE_MS_MAX;
+  if (plan.liveness !== undefined && !health.had(node, FAULTS, invokedAt, returnedAt))
+    return PAUSE_MS_MAX + doubleFaultMs(world, request);
   // A request with an id moves from node to node, and a foreign flush waits for commands that the history lacks.
   if (deadlines === undefined || request.hasId || request.isForeign) return Infinity;
   // A timer needs only the CPU, so no other impairment excuses a late reply.
@@ -67,6 +69,15 @@ export function timeLimitMs(world: World, request: Request): number {
     if (sinceMs >= 0) limitMs = sinceMs + allowedMs + (renewedTimeouts - 1) * plan.requestTimeoutMs;
   }
   return limitMs;
+}
+
+/** Returns the milliseconds from a request's start to the end of a double fault that it met, or else 0. P15 applies from that end. */
+export function doubleFaultMs(
+  { liveness }: Pick<World, 'liveness'>,
+  { invokedAt, returnedAt }: Request,
+): number {
+  const period = liveness?.doubleFault;
+  return period === undefined || returnedAt < period.from ? 0 : Math.max(0, period.until - invokedAt) / 1000;
 }
 
 /** Returns how long one of the steps of a request may take that have a deadline each. */

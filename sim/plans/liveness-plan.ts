@@ -7,6 +7,7 @@
 
 import type { Prng } from '../../src/base/prng.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
+import { DISK_RECORD_WAIT_MS } from '../../src/node/cluster/identity/peer-records.ts';
 import { type PolicyPreset, policyFor } from '../../src/policy/policy.ts';
 import { smallParts } from './collection-plan.ts';
 import { drawJoinsAndLeaves, drawRequests } from './failover-plan.ts';
@@ -33,6 +34,11 @@ const faultMs = 6500;
 
 /** A restart takes about so many milliseconds besides the time for which its node is down. */
 const restartMs = 700;
+
+/** A restarted node needs so many round trips for a member's answer to its disk check: two for each connection, a probe and the question. */
+const diskCheckRoundTrips = 6;
+
+const diskKinds: ReadonlySet<GrayFaultKind> = new Set(['disk-hung', 'sync-hung', 'disk-slow', 'sync-slow']);
 
 const modes: readonly LivenessMode[] = [...new Array(7).fill('member'), 'uniform', 'uniform', 'restarts'];
 
@@ -165,14 +171,10 @@ function drawMemberFaults(prng: Prng, n: number, bias: LivenessBias): GrayFault[
   const first = draw(prng.between(onsetMs.min, onsetMs.max));
   if (first.target === 'candidate' && !bias.churn) {
     // The new groups of a topology change hold elections. Otherwise the leader must die, for good if the group can spare it.
+    // If it cannot, it has no healthy majority until the leader is back; see `rejoinMsMax`.
     const downMs = n >= 5 && prng.chance(0.7) ? 0 : prng.between(5, 50);
     const death = { ...first, kind: 'dead', target: 'leader', amount: downMs } as const;
-    if (downMs === 0 || n >= 5) return [death, first];
-    // A restarted node waits for silent members before it votes. In a group of three, that would be a second fault.
-    const isSilent = first.kind === 'starved' && first.amount > 500;
-    // So would a closed connection, which shows at once that the two others are no majority until the third is back.
-    const kind = first.kind === 'cut' ? 'black-hole' : first.kind;
-    return [death, { ...first, kind, links: 'one', amount: isSilent ? 450 : first.amount }];
+    return [death, first];
   }
   return n >= 5 && prng.chance(0.6) ? [first, draw(first.atMs + PAUSE_MS_MAX + prng.below(500))] : [first];
 }
@@ -209,4 +211,15 @@ export function addedMsOf({ kind, amount, direction }: GrayFault): number {
     default:
       return Number.POSITIVE_INFINITY;
   }
+}
+
+/**
+ * Returns how many milliseconds a killed node may take from its start until it votes again. Its disk check must hear from every member,
+ * since any one may be the only one that remembers a later state of the disk, and gives up only at its timeout. A member answers
+ * without using its disk.
+ * @param faults those of the other members, without faults of a single link, which a detour avoids
+ */
+export function rejoinMsMax(faults: readonly GrayFault[]): number {
+  const roundTripMs = Math.max(0, ...faults.filter(({ kind }) => !diskKinds.has(kind)).map(addedMsOf));
+  return restartMs + Math.min(diskCheckRoundTrips * roundTripMs, 3 * DISK_RECORD_WAIT_MS);
 }

@@ -2,10 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Onset } from '../../../sim/faults/gray-nemesis.ts';
+import type { DoubleFault, Onset } from '../../../sim/faults/gray-nemesis.ts';
 import { checkLiveness } from '../../../sim/oracles/liveness.ts';
 import type { RunRecord } from '../../../sim/oracles/oracle.ts';
 import { livenessBias } from '../../../sim/plans/features.ts';
+import { rejoinMsMax } from '../../../sim/plans/liveness-plan.ts';
 import { drawPlan } from '../../../sim/plans/plan.ts';
 import type { GrayFault, LivenessMode } from '../../../sim/plans/plan-types.ts';
 import { Health } from '../../../sim/world/health.ts';
@@ -39,7 +40,7 @@ describe('P15', () => {
   /** Node 0 sends a request every 50 ms for six seconds, and `tookMs` gives its latency. */
   function textOf(
     tookMs: (sentAt: number) => number,
-    { fault = {}, unhealthy = [1], mode = 'member', more = {} }: Variation = {},
+    { fault = {}, unhealthy = [1], mode = 'member', more = {}, doubleFault, failsAt }: Variation = {},
   ): string {
     const history = Array.from({ length: 120 }, (_, at) => {
       const invokedAt = at * 50_000;
@@ -50,7 +51,7 @@ describe('P15', () => {
         key: 0,
         node: 0,
         phase: 'workload',
-        outcome: 'ok',
+        outcome: invokedAt === failsAt ? 'unknown' : 'ok',
         invokedAt,
         returnedAt,
       };
@@ -71,7 +72,7 @@ describe('P15', () => {
       transfers: [],
       fallbacks: more.fallbacks ?? [],
       chaosEndedAt: 7e6,
-      liveness: { onsets: [onset], leaderChanges },
+      liveness: { onsets: [onset], leaderChanges, doubleFault },
     };
     return checkLiveness(run as unknown as RunRecord)
       .map(({ text }) => text)
@@ -82,6 +83,9 @@ describe('P15', () => {
     readonly fault?: Partial<GrayFault>;
     readonly unhealthy?: readonly number[];
     readonly mode?: LivenessMode;
+    readonly doubleFault?: DoubleFault;
+    /** The request that is sent at this time fails. */
+    readonly failsAt?: number;
     readonly more?: Partial<RunRecord>;
   }
 
@@ -90,6 +94,26 @@ describe('P15', () => {
     assert.equal(textOf(pauseOf(2000)), '');
     assert.match(textOf(pauseOf(2001)), /1 requests were late/);
     assert.equal(textOf(pauseOf(2001), { unhealthy: [0] }), '');
+  });
+
+  it('counts the two seconds from the end of a double fault, and allows errors only for the requests that met it', () => {
+    const doubleFault = { from: onsetAt, until: onsetAt + 500_000 };
+    const textAt = (at: number, ms: number, failsAt = -1): string =>
+      textOf((sentAt) => (sentAt === at ? ms : 2), { doubleFault, failsAt });
+    assert.equal(textAt(onsetAt, 2500), '');
+    assert.match(textAt(onsetAt, 2501), /1 requests were late/);
+    assert.match(textAt(doubleFault.until, 2001), /1 requests were late/);
+    assert.equal(textAt(onsetAt, 2500, onsetAt), '');
+    assert.match(textAt(onsetAt, 2501, onsetAt), /1 requests failed/);
+    for (const at of [onsetAt - 50_000, doubleFault.until])
+      assert.match(textAt(at, 2, at), /1 requests failed/);
+  });
+
+  it('lets a restart wait for a slow process until the disk check times out, but not for a slow disk', () => {
+    const addedMs = (kind: GrayFault['kind'], amount: number): number =>
+      rejoinMsMax([{ kind, amount } as GrayFault]) - rejoinMsMax([]);
+    assert.deepEqual([addedMs('disk-hung', 0), addedMs('disk-slow', 3000)], [0, 0]);
+    assert.deepEqual([addedMs('starved', 450), addedMs('starved', 900)], [2700, 3000]);
   });
 
   it('allows a lasting delay only from a member that adds little', () => {
