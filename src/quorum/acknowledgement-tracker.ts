@@ -99,6 +99,15 @@ export class AcknowledgementTracker extends WriteCore {
     return this.#waiting.includes(peer);
   }
 
+  /** Returns true if a replica has missed the row. It then no longer counts as failed, and the caller must send it the row. */
+  takeMissed(peer: NodeId): boolean {
+    const at = this.missed?.indexOf(peer) ?? -1;
+    if (at < 0) return false;
+    this.missed!.splice(at, 1);
+    this.regain(bitOf(this.plan, peer));
+    return true;
+  }
+
   /** Returns true if a remote replica has acknowledged the row. */
   holds(peer: NodeId): boolean {
     return (this.#storedBits & bitOf(this.plan, peer)) !== 0;

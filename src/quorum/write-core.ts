@@ -42,6 +42,11 @@ export class WriteCore {
     this.#failed |= target;
   }
 
+  /** Reverses `lose`, for a target that is sent the row after all. */
+  regain(target: number): void {
+    this.#failed &= ~target;
+  }
+
   /** Marks all targets that have not acknowledged as failed. */
   close(): void {
     this.#failed = ~this.#acknowledged;

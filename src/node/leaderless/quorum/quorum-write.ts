@@ -462,8 +462,10 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     if (this.#lane.node.links.isLive(peer)) this.peerRecovered(peer);
   }
 
+  /** An unanswered write also turns to a replica that has missed the row, because the disks of the awaited ones may hang. */
   override peerRecovered(peer: NodeId): void {
     if (this.#tracker.takeResend(peer)) this.#resend(peer);
+    else if (this.#done !== undefined && this.#tracker.takeMissed(peer)) this.#sendTo(peer, this.#row!);
   }
 
   /** The acknowledgement may have been lost. A replica acknowledges a repeated row again. */
