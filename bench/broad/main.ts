@@ -22,7 +22,14 @@ import type { Starter, System, SystemName } from '../systems/system.ts';
 import { untilQuiet } from '../systems/usage.ts';
 import { type Dataset, fill } from './datasets.ts';
 import { importApi } from './drivers.ts';
-import { boundsTable, progressOf, type Result, rankingTable, throughputTable } from './report.ts';
+import {
+  boundsTable,
+  progressOf,
+  type Result,
+  rankingSummary,
+  rankingTable,
+  throughputTable,
+} from './report.ts';
 import { type Figures, isDure, type Row, type Stage } from './row.ts';
 import { ROWS, selectRows } from './rows.ts';
 
@@ -249,7 +256,7 @@ const tables = {
 };
 for (const [name, text] of Object.entries(tables)) {
   console.log(`\n${text}`);
-  if (flags.publish) publish(name, text);
+  if (flags.publish) publish(name, name === 'ranking' ? rankingSummary(run.results, titles) : text);
 }
 console.log(`\n${Math.round(process.uptime())} s`);
 if (run.failures.length > 0)

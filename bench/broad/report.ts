@@ -14,6 +14,8 @@ export type Titles = ReadonlyMap<SystemName, string>;
 /** No row should cost more than this multiple of the reference's CPU time. */
 const gapMax = 3;
 
+const summaryRowsMax = 8;
+
 /** Formats a figure with at least two digits, or returns a dash if there is none. */
 function digits(value: number | undefined): string {
   if (value === undefined || Number.isNaN(value)) return '–';
@@ -49,6 +51,14 @@ export function rankingTable(results: readonly Result[], titles: Titles): string
     rateText(result.figures.dure),
   ]);
   return table(head, lines, 1);
+}
+
+/** Returns the rows with the largest gaps, and the median gap of all rows. */
+export function rankingSummary(results: readonly Result[], titles: Titles): string {
+  const rows = ranked(results);
+  const worst = rankingTable(rows.slice(0, summaryRowsMax), titles);
+  const median = ratioText(gapOf(rows[rows.length >> 1]!));
+  return `${worst}\n\nThe median gap of all ${rows.length} rows is ${median}.`;
 }
 
 export function throughputTable(results: readonly Result[], titles: Titles): string {

@@ -1,6 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { BOUNDS, boundsTable, type Result, rankingTable, type Titles } from '../../../bench/broad/report.ts';
+import {
+  BOUNDS,
+  boundsTable,
+  type Result,
+  rankingSummary,
+  rankingTable,
+  type Titles,
+} from '../../../bench/broad/report.ts';
 import { ROWS, selectRows } from '../../../bench/broad/rows.ts';
 
 const titles: Titles = new Map([
@@ -44,6 +51,16 @@ test('rows are ranked by their CPU time over that of Kvrocks, or else of Valkey'
       ['INCR', '0.50'],
     ],
   );
+});
+
+test('the published ranking has the eight largest gaps, and the median of all rows', () => {
+  const many = [1, 2, 3, 4, 5, 6, 7, 8, 9].map((gap) => result(`row ${gap}`, { dure: gap, kvrocks: 1 }));
+  const [table, summary] = rankingSummary(many, titles).split('\n\n');
+  assert.deepEqual(
+    cellsOf(table!).map((cells) => Number(cells[1])),
+    [9, 8, 7, 6, 5, 4, 3, 2],
+  );
+  assert.equal(summary, 'The median gap of all 9 rows is 5.00.');
 });
 
 test('a bound limits CPU time from above and throughput from below, and needs both its figures', () => {
