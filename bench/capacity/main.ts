@@ -205,7 +205,7 @@ for (const size of sizes) {
 mkdirSync(dirname(flags.plot), { recursive: true });
 writeFileSync(flags.plot, capacityPlot(all));
 if (flags.publish) {
-  publish('capacity', capacityTable(all));
+  publish('capacity', capacityTable(all, { hasRatios: false }));
   writeFileSync(new URL('../../docs/images/capacity.svg', import.meta.url), capacityPlot(all));
 }
 console.log(`\n${capacityTable(all)}\n\n${Math.round(process.uptime())} s; drawn in ${flags.plot}`);

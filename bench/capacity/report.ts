@@ -25,7 +25,10 @@ const ratios = [
 ] as const;
 
 /** Returns a Markdown table, without the columns that would be empty. */
-export function capacityTable(all: readonly Capacity[]): string {
+export function capacityTable(
+  all: readonly Capacity[],
+  { hasRatios = true }: { hasRatios?: boolean } = {},
+): string {
   const rows = [...Map.groupBy(all, ({ workload, client }) => `${workload} | ${client}`)];
   const at = (row: Capacity, size: string, workload = row.workload): number =>
     all.find((each) => each.size === size && each.workload === workload && each.client === row.client)
@@ -34,7 +37,9 @@ export function capacityTable(all: readonly Capacity[]): string {
   const ratio = (value: number): string => value.toFixed(2);
   const columns = [
     ...[...new Set(all.map(({ size }) => size))].map((size): Column => [size, (row) => at(row, size), count]),
-    ...ratios.map(([a, b]): Column => [`${a} ÷ ${b}`, (row) => at(row, a) / at(row, b), ratio]),
+    ...(hasRatios ? ratios : []).map(
+      ([a, b]): Column => [`${a} ÷ ${b}`, (row) => at(row, a) / at(row, b), ratio],
+    ),
     [
       'Kept',
       (row) => (row.workload === SPANNING ? row.perSecond / at(row, row.size, MIXED) : Number.NaN),

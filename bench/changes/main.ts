@@ -145,4 +145,5 @@ const sizes = table(['Change', 'Record, bytes'], await recordSizes(on), 1);
 console.log(`${table(headings, lines, 2)}\n\n${sizes}`);
 // The manual takes its rates and CPU times from the broad benchmark, whose means are not comparable with these medians.
 const ratiosOf = (cells: readonly string[]): string[] => cells.toSpliced(2, 2);
-if (flags.publish) publish('changes', `${table(ratiosOf(headings), lines.map(ratiosOf), 2)}\n\n${sizes}`);
+const withFeed = lines.filter(([, feed]) => feed !== 'off');
+if (flags.publish) publish('changes', table(ratiosOf(headings), withFeed.map(ratiosOf), 2));

@@ -17,11 +17,10 @@ export interface Result {
 const head = [
   'Fault of the leader or master',
   'System',
-  'Longest pause',
+  'Longest pause, s',
   'Failed requests',
-  'p99 latency',
-  'p50 afterwards',
-  'p99 afterwards',
+  'p99 latency, ms',
+  'p99 afterwards, ms',
   'Failed, of all clients',
   'Writes lost',
 ];
@@ -31,7 +30,7 @@ const count = (value: number): string => value.toLocaleString('en-US');
 
 function medianLatency(microseconds: readonly (number | undefined)[]): string {
   const ms = median(microseconds.map((us) => us ?? Number.POSITIVE_INFINITY)) / 1000;
-  return Number.isFinite(ms) ? `${ms.toFixed(ms < 10 ? 1 : 0)} ms` : 'no reply';
+  return Number.isFinite(ms) ? ms.toFixed(ms < 10 ? 1 : 0) : 'no reply';
 }
 
 function failures(outcomes: readonly Outcome[]): string {
@@ -47,10 +46,9 @@ function lineOf(rounds: readonly Result[]): string[] {
   return [
     rounds[0]!.title,
     rounds[0]!.system,
-    `${isLowerBound ? 'over ' : ''}${(pauseMs / 1000).toFixed(2)} s`,
+    `${isLowerBound ? 'over ' : ''}${(pauseMs / 1000).toFixed(2)}`,
     failures(healthy),
     medianLatency(healthy.map(({ latency }) => latency.p99Us)),
-    medianLatency(healthy.map(({ afterwards }) => afterwards?.p50Us)),
     medianLatency(healthy.map(({ afterwards }) => afterwards?.p99Us)),
     failures(rounds.map(({ all }) => all)),
     count(sum(rounds.map(({ lost }) => lost))),

@@ -129,13 +129,9 @@ for (const size of sizes) {
   for (const [at, { name, baseline }] of rows.entries()) {
     const [dure, kvrocks] = medians[at] as [number, number];
     const ratio = baseline === undefined ? '' : (dure / medians[baseline]![0]!).toFixed(2);
-    lines.push([size.name, name, count(dure), ratio, count(kvrocks), (dure / kvrocks).toFixed(2)]);
+    lines.push([size.name, name, count(dure), ratio, count(kvrocks)]);
   }
 }
-const results = table(
-  ['Document', 'Request', 'Dure, µs', '÷ SET or GET', 'Kvrocks, µs', 'Dure ÷ Kvrocks'],
-  lines,
-  2,
-);
+const results = table(['Document', 'Request', 'Dure, µs', '÷ SET or GET', 'Kvrocks, µs'], lines, 2);
 console.log(results);
 if (flags.publish) publish('json', results);

@@ -21,6 +21,11 @@ test('the capacity table has the ratios between the measured cluster sizes', () 
   ]);
 });
 
+test('the capacity table of the manual omits those ratios', () => {
+  const [head] = capacityTable(capacities, { hasRatios: false }).split('\n');
+  assert.equal(head, '| Capacity, operations/s | Client | 3 | 6 | valkey | Kept |');
+});
+
 test('the capacity plot is to scale', () => {
   assert.match(capacityPlot(capacities), /points="170\.0,245\.0 280\.0,201\.0"/);
 });
