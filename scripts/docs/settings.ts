@@ -34,15 +34,35 @@ function valuesCell(expected: string): string {
   );
 }
 
+const units: Readonly<Record<string, Readonly<Record<string, number>>>> = {
+  bytes: { GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10, ' bytes': 1 },
+  ms: { d: 86_400_000, h: 3_600_000, m: 60_000, s: 1000, ms: 1 },
+};
+
+/** Writes a range of bytes or milliseconds in the largest units that are exact, as a user would write the setting. */
+function withUnits(values: string): string {
+  const [, range, unit] = /^(.*\d) (bytes|ms)$/.exec(values) ?? [];
+  if (range === undefined || unit === undefined) return values;
+  return range.replace(/[1-9]\d*/g, (digits) => {
+    const [name, size] = Object.entries(units[unit]!).find(([, each]) => Number(digits) % each === 0)!;
+    return `${Number(digits) / size}${name}`;
+  });
+}
+
+/** Accepted values that follow from a setting's default and description. */
+const obviousValues =
+  /^(?:text|true or false|list of members|at least 0 bytes|disk, memory|atomic, split|always, interval)$/;
+
 function settingsTable(): string {
   const rows = SETTINGS.map((setting) => {
     const fallback = cell(String(setting.defaultText ?? ''));
     const first = SETTINGS.find(({ expected }) => expected === setting.expected)!;
     const values = valuesCell(setting.expected);
-    const shortValues = first !== setting && values.length > 32 ? `as \`${first.path}\`` : values;
-    return `| \`${setting.path}\` | ${fallback} | ${setting.description} | ${shortValues} |`;
+    const shortValues = first !== setting && values.length > 32 ? `as \`${first.path}\`` : withUnits(values);
+    const suffix = obviousValues.test(values) ? '' : ` (${shortValues})`;
+    return `| \`${setting.path}\` | ${fallback} | ${setting.description}${suffix} |`;
   });
-  return ['| Setting | Default | Meaning | Values |', '|---|---|---|---|', ...rows].join('\n');
+  return ['| Setting | Default | Meaning (accepted values) |', '|---|---|---|', ...rows].join('\n');
 }
 
 function autoscaleTable(): string {
