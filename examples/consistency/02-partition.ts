@@ -7,15 +7,16 @@
 
 import { Experiment } from '../../test/nemesis/experiment.ts';
 
-const policies = { 'cache:': 'PA/EL', 'session:': 'PA/EC', 'item:': 'PC/EL' };
+const policies = { 'cache:': 'PA/EL', 'item:': 'PC/EL' };
 
 await Experiment.run({ policies }, async (experiment) => {
   const write = (node: number, key: string, value: string): Promise<unknown> =>
     experiment.type(node, 'SET', key, value);
   const read = (node: number, key: string): Promise<unknown> => experiment.type(node, 'GET', key);
 
-  experiment.explain('One key for each preset.');
-  for (const key of ['cache:a', 'session:a', 'item:a', 'seat:a']) await write(1, key, 'before');
+  const keys = ['seat:a', 'item:a', 'cache:a'];
+  experiment.explain('Every key starts as "before".');
+  for (const key of keys) await experiment.ask(1, 'SET', key, 'before');
 
   await experiment.partition([1, 2], [3]);
   experiment.explain(
@@ -37,11 +38,7 @@ await Experiment.run({ policies }, async (experiment) => {
   await read(1, 'cache:a');
   await read(3, 'cache:a');
 
-  experiment.explain('PA/EC needs any two nodes, and n3 is alone.');
-  await write(1, 'session:a', 'left');
-  await write(3, 'session:a', 'right');
-
   await experiment.heal();
   experiment.explain('Rejected writes never appear. For cache:a, the later write won.');
-  for (const key of ['seat:a', 'item:a', 'session:a', 'cache:a']) await read(3, key);
+  for (const key of keys) await read(3, key);
 });

@@ -15,8 +15,10 @@ await Experiment.run({ policies }, async (experiment) => {
   const type = (node: number, command: string): Promise<unknown> =>
     experiment.type(node, ...command.split(' '));
 
-  experiment.explain('any: is PA/EL, set: is PA/EL SIBLINGS.');
-  for (const key of ['any:dead', 'any:raced', 'any:short', 'set:raced']) await type(1, `SET ${key} old`);
+  experiment.explain('any: is PA/EL, set: is PA/EL SIBLINGS. Every key starts as "old".');
+  for (const key of ['any:dead', 'any:raced', 'any:short', 'set:raced'])
+    await experiment.ask(1, 'SET', key, 'old');
+  await experiment.pause();
   const seen = await experiment.typeGet(1, 'set:raced');
 
   await experiment.partition([1, 2], [3]);

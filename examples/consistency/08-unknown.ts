@@ -7,26 +7,24 @@
 
 import { Experiment } from '../../test/nemesis/experiment.ts';
 
-const policies = { 'session:': 'PA/EC LEADERLESS', 'item:': 'PC/EL LEADERLESS' };
-const keys = ['session:a', 'item:a', 'seat:a'];
+const policies = { 'item:': 'PC/EL LEADERLESS' };
+const keys = ['item:a', 'seat:a'];
 
 await Experiment.run({ policies }, async (experiment) => {
   const read = (node: number, key: string): Promise<unknown> => experiment.type(node, 'GET', key);
 
-  experiment.explain(
-    'session: is PA/EC LEADERLESS, item: is PC/EL LEADERLESS, seat: has the default, PC/EC.',
-  );
-  for (const key of keys) await experiment.type(1, 'SET', key, 'before');
+  experiment.explain('item: is PC/EL LEADERLESS, seat: has the default, PC/EC. Both keys start as "before".');
+  for (const key of keys) await experiment.ask(1, 'SET', key, 'before');
 
   await experiment.partitionSilently([1, 2], [3]);
   experiment.explain(
-    'n3 has not detected the fault yet. It sends three concurrent writes, and nobody replies.',
+    'n3 has not detected the fault yet. It sends two concurrent writes, and nobody replies.',
   );
-  await experiment.typeAtOnce([3, 'SET session:a bob'], [3, 'SET item:a bob'], [3, 'SET seat:a bob']);
+  await experiment.typeAtOnce([3, 'SET item:a bob'], [3, 'SET seat:a bob']);
 
   await experiment.untilDetected([1, 2], [3]);
   experiment.explain('Now n3 has detected it, and rejects writes at once.');
-  await experiment.type(3, 'SET', 'session:a', 'eve');
+  await experiment.type(3, 'SET', 'item:a', 'eve');
   for (const key of keys) await read(1, key);
 
   experiment.explain('A read with R=1 sees the unacknowledged write.');
@@ -35,9 +33,7 @@ await Experiment.run({ policies }, async (experiment) => {
   // The link would otherwise deliver the requests that it has held back, and the leader would run the logged one.
   for (const other of [0, 1]) experiment.cluster.link(2, other).cut('reset');
   await experiment.heal();
-  experiment.explain(
-    'The leaderless UNKNOWN writes took effect. The logged one reached no majority and did not, nor did the rejected one.',
-  );
+  experiment.explain('Only the leaderless UNKNOWN write took effect. The logged one reached no majority.');
   for (const key of keys) {
     for (const node of [1, 2, 3]) await read(node, key);
   }
