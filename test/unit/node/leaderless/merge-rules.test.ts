@@ -1,7 +1,7 @@
 /**
- * One case for each row of the table in docs/concepts/weaker-policies.md: commands run on both sides of a network partition,
- * and every node is read after it heals. Each side is the later one in turn, and collections are stored in one row or
- * in several.
+ * The merge rules of docs/concepts/weaker-policies.md, whose table shows the less obvious cases: commands run on both sides
+ * of a network partition, and every node is read after it heals. Each side is the later one in turn, and collections are
+ * stored in one row or in several.
  */
 
 import assert from 'node:assert/strict';
@@ -475,18 +475,20 @@ describe('when a network partition heals', () => {
   }
   for (const rule of ofStrings) it(titleOf(rule), () => runCases(rule, sizes.small));
 
-  it('the cases are exactly the rows of the documented table', () => {
+  it('every documented row is a case, and every case with a loss or a duplicate is documented', () => {
     const document = readFileSync(
       new URL('../../../../docs/concepts/weaker-policies.md', import.meta.url),
       'utf8',
     );
     const section = document.split(/^## /m).find((one) => one.startsWith('Merge rules'))!;
+    const rows = section
+      .split('\n')
+      .filter((line) => line.startsWith('|'))
+      .slice(2);
+    const cases = [...ofCollections, ...ofStrings].map(({ line }) => `| ${line.join(' | ')} |`);
     assert.deepEqual(
-      section
-        .split('\n')
-        .filter((line) => line.startsWith('|'))
-        .slice(2),
-      [...ofCollections, ...ofStrings].map(({ line }) => `| ${line.join(' | ')} |`),
+      rows,
+      cases.filter((row) => rows.includes(row) || row.includes('**')),
     );
   });
 });
