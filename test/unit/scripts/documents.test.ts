@@ -122,13 +122,12 @@ describe('documents', () => {
 describe('the English manual without the command reference', () => {
   const pages = documents.filter((file) => /^docs\/(?!reference\/commands\.md$).*(?<!\.ko)\.md$/.test(file));
   const forUsers = pages.filter((file) => !file.startsWith('docs/internals/'));
-  /** Counts as `wc -w` does. */
-  const wordsOf = (names: readonly string[]): number => names.map(read).join('\n').match(/\S+/g)!.length;
 
-  test('has at most 50,000 words for users, and 85,000 with the internals', () => {
-    assert.ok(forUsers.length > 30 && forUsers.length < pages.length, `${forUsers.length} pages`);
-    assert.ok(wordsOf(forUsers) <= 50_000, `${wordsOf(forUsers)} words for users`);
-    assert.ok(wordsOf(pages) <= 85_000, `${wordsOf(pages)} words with the internals`);
+  test('has at most 68,200 words', () => {
+    assert.ok(pages.length > 60, `${pages.length} pages`);
+    // This counts as `wc -w` does.
+    const words = pages.map(read).join('\n').match(/\S+/g)!.length;
+    assert.ok(words <= 68_200, `${words} words`);
   });
 
   test('names weaker policies in its guides only for features that need one', () => {
