@@ -70,3 +70,9 @@ export function caught<T>(work: () => T): T | CodedError {
     throw error;
   }
 }
+
+/** Like `caught`, but returns `fallback` instead of the error. */
+export function caughtOr<T, F>(work: () => T, fallback: F): T | F {
+  const result = caught(work);
+  return result instanceof CodedError ? fallback : result;
+}

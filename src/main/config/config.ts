@@ -11,7 +11,7 @@ import { resolve } from 'node:path';
 import { type JoinToken, readToken } from '../../adapters/pki/join-token.ts';
 import { formatAddress } from '../../base/address.ts';
 import { type ByteString, utf8ByteString } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
+import { CodedError, caught } from '../../base/errors.ts';
 import { eventClassesOf } from '../../node/api/events.ts';
 import { type Policy, PolicyTable } from '../../policy/policy.ts';
 import { type PolicySpec, resolvePolicy } from '../../policy/policy-text.ts';
@@ -316,12 +316,8 @@ function checkPolicies(
         warn(path, `${name} is ${value} and ${memberCount}: until there are more, all of them are required`);
     }
     if ((spec.r ?? 1) > n || (spec.w ?? 1) > n) return;
-    try {
-      resolvePolicy(spec, n);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      report(path, error.message);
-    }
+    const resolved = caught(() => resolvePolicy(spec, n));
+    if (resolved instanceof CodedError) report(path, resolved.message);
   };
   if (values.policy !== undefined) check(values.policy, ['policy']);
   const prefixes = new Set<string>();

@@ -2,7 +2,7 @@
  * Starts, drains and stops a node, and installs later epochs. `updateAdmission` decides whether the node admits requests.
  */
 
-import { CodedError } from '../../base/errors.ts';
+import { CodedError, caught } from '../../base/errors.ts';
 import type { Topology } from '../../topology/topology.ts';
 import type { NodePorts } from '../api/options.ts';
 import { raiseBootNumber } from '../cluster/identity/boot-number.ts';
@@ -56,12 +56,8 @@ export class Lifecycle {
 
   /** Runs a startup step. A storage error fails the startup. */
   #try(step: () => void): void {
-    try {
-      step();
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      this.#starting?.(error);
-    }
+    const error = caught(step);
+    if (error instanceof CodedError) this.#starting?.(error);
   }
 
   #startParts(): void {

@@ -6,7 +6,7 @@
  */
 
 import { bytesOf } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
+import { CodedError, caught } from '../../base/errors.ts';
 import { quotedKey } from '../../base/quoted-key.ts';
 import {
   isLinearizablePolicy,
@@ -127,12 +127,7 @@ function isWeaker(policy: Policy, other: Policy, n: number): boolean {
 
 /** Returns the error if the policy's R or W exceeds N. */
 function resolved({ policy }: PolicyRecord, n: number): Policy | CodedError {
-  try {
-    return policyFromText(policy, n);
-  } catch (error) {
-    if (error instanceof CodedError) return error;
-    throw error;
-  }
+  return caught(() => policyFromText(policy, n));
 }
 
 function isSamePrefix(a: PolicyRecord, b: PolicyRecord): boolean {

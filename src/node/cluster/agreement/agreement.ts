@@ -7,7 +7,7 @@
  */
 
 import type { ByteReader } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caught } from '../../../base/errors.ts';
 import type { AcceptorAnswer } from '../../../paxos/acceptor.ts';
 import type { Ballot } from '../../../paxos/ballot.ts';
 import { isQuorum, type Memory, majorityOf } from '../../../paxos/quorum.ts';
@@ -197,12 +197,9 @@ export class Agreement {
       const { chosen } = proposal;
       if (chosen === undefined || proposal.isOver) continue;
       proposal.isOver = true;
-      try {
-        this.#host.chosen(chosen);
-      } catch (error) {
-        if (!(error instanceof CodedError)) throw error;
+      const error = caught(() => this.#host.chosen(chosen));
+      if (error instanceof CodedError)
         this.#context.log.write('alarm', 'topology-unreadable', { message: error.message });
-      }
     }
   }
 

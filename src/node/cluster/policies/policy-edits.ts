@@ -1,7 +1,7 @@
 /** Validates the change of a prefix's policy at run time, and computes the entry that results from it. */
 
 import type { ByteString } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caught } from '../../../base/errors.ts';
 import { checkPolicy, type Policy } from '../../../policy/policy.ts';
 import {
   CONFIGURED_POLICIES_ENTRY,
@@ -38,13 +38,8 @@ export function checkPolicyChange(
       'invalid',
       `there is no site ${policy.home}: the cluster has ${sites.join(', ') || 'no sites'}`,
     );
-  try {
-    checkPolicy(policy, topology.read.replicaCount);
-    return undefined;
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    return notChanged('invalid', error.message);
-  }
+  const error = caught(() => checkPolicy(policy, topology.read.replicaCount));
+  return error instanceof CodedError ? notChanged('invalid', error.message) : undefined;
 }
 
 /**

@@ -10,7 +10,7 @@
  * current one, except for one whose disk has stalled during a change (docs/internals/topology.md).
  */
 
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caughtOr } from '../../../base/errors.ts';
 import { VALUE_BYTES_MAX } from '../../../paxos/acceptor.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -444,13 +444,8 @@ export class TopologyDriver {
     const { phase, change } = this.#context.topology;
     const value = phase === 'switch' ? this.#agreement.voted : undefined;
     if (value === undefined) return false;
-    try {
-      const next = decodeTopology(value);
-      return next.phase === 'steady' && next.change?.id === change?.id;
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      return false;
-    }
+    const next = caughtOr(() => decodeTopology(value), undefined);
+    return next?.phase === 'steady' && next.change?.id === change?.id;
   }
 
   /** Returns true if the change cannot finish, and the epoch need not settle. Cached, since it examines all partitions. */

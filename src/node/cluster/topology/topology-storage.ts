@@ -5,7 +5,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../../base/checksummed-record.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caughtOr } from '../../../base/errors.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
@@ -28,12 +28,8 @@ export function storedTopology(storage: Pick<Storage, 'get'>): StoredTopology {
   if (record === undefined) return { topology: undefined, isDamaged: false };
   const body = verifiedBody(record);
   if (body === undefined) return { topology: undefined, isDamaged: true };
-  try {
-    return { topology: decodeTopology(body), isDamaged: false };
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    return { topology: undefined, isDamaged: true };
-  }
+  const topology = caughtOr(() => decodeTopology(body), undefined);
+  return { topology, isDamaged: topology === undefined };
 }
 
 /** Builds the metadata record for an encoded epoch. */

@@ -7,7 +7,7 @@
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
-import { CodedError, type ErrorCode } from '../../../base/errors.ts';
+import { CodedError, caught, type ErrorCode } from '../../../base/errors.ts';
 import type { Log } from '../../../ports/log.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -144,13 +144,10 @@ export class Handoff {
 
   /** Returns null if the storage read fails. */
   #rowToSend(rowKey: RowKey, now: number): Row | undefined | null {
-    try {
-      return this.#options.registry.rowToSend(this.target, rowKey);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      this.#backOff(now);
-      return null;
-    }
+    const row = caught(() => this.#options.registry.rowToSend(this.target, rowKey));
+    if (!(row instanceof CodedError)) return row;
+    this.#backOff(now);
+    return null;
   }
 
   #begin(): boolean {

@@ -16,7 +16,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { type ByteString, equalBytes } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caught } from '../../../base/errors.ts';
 import type { Log } from '../../../ports/log.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -194,13 +194,10 @@ export class HintForwarder {
 
   /** Like `HintRegistry.rowToForward`, but also returns undefined if the storage read fails. */
   #rowToForward(id: NodeId, rowKey: RowKey): Row | null | undefined {
-    try {
-      return this.#options.registry.rowToForward(id, rowKey);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      this.#needsRetry = true;
-      return undefined;
-    }
+    const row = caught(() => this.#options.registry.rowToForward(id, rowKey));
+    if (!(row instanceof CodedError)) return row;
+    this.#needsRetry = true;
+    return undefined;
   }
 
   /** Called when all writes have completed. `isStored` is false if any was rejected. */

@@ -9,7 +9,7 @@
 import type { ByteString } from '../../../base/bytes.ts';
 import { ByteReader, ByteWriter, bytesOf, utf8ByteString, utf8Text } from '../../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../../base/checksummed-record.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caughtOr } from '../../../base/errors.ts';
 import type { StoredWaiter } from '../../../replica/write-batch.ts';
 import { keyInDatabase } from '../../../ring/databases.ts';
 import { isInternalKey } from '../../../ring/internal-keys.ts';
@@ -46,13 +46,9 @@ export class FallbackRecord implements StoredWaiter {
 
   /** A damaged record is dropped, since no data depends on it. */
   load(): void {
-    try {
-      const stored = this.#context.replica.metadata.get(FALLBACK_RECORD_KEY);
-      const body = stored && verifiedBody(stored);
-      if (body !== undefined) this.#tally = decode(body);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-    }
+    const stored = caughtOr(() => this.#context.replica.metadata.get(FALLBACK_RECORD_KEY), undefined);
+    const body = stored && verifiedBody(stored);
+    if (body !== undefined) this.#tally = caughtOr(() => decode(body), this.#tally);
   }
 
   get #current(): Tally | undefined {

@@ -9,7 +9,7 @@
  */
 
 import { byteString } from '../../../base/bytes.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caught } from '../../../base/errors.ts';
 import { databaseSlot } from '../../../ring/databases.ts';
 import { encodeTimestamp, type Timestamp } from '../../../rows/row.ts';
 import type { FlushDone, UpdateReply } from '../../api/api.ts';
@@ -119,10 +119,5 @@ const errorInterrupted = new CodedError(
 );
 
 function chooseMark(context: GroupsContext): Timestamp | CodedError {
-  try {
-    return encodeTimestamp(nextTimestamp(context, 'flushed'));
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    return error;
-  }
+  return caught(() => encodeTimestamp(nextTimestamp(context, 'flushed')));
 }

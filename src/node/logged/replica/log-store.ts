@@ -13,7 +13,7 @@ import {
   verifiedBody,
   withChecksum,
 } from '../../../base/checksummed-record.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { caughtOr } from '../../../base/errors.ts';
 import { readEntry, readPosition, writeEntry, writePosition } from '../../../log/codec.ts';
 import type { Ballot, Position } from '../../../log/messages.ts';
 import { isPageFull, type Storage, type StorageWrite, ValuePlace } from '../../../ports/storage.ts';
@@ -152,13 +152,8 @@ export class LogStore {
 
   /** Returns the body of a record, undefined if there is none, or null if it is unreadable or fails its checksum. */
   #read(key: ByteString): Uint8Array | null | undefined {
-    try {
-      const record = this.#storage.get(key);
-      return record && (verifiedBody(record) ?? null);
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      return null;
-    }
+    const record = caughtOr(() => this.#storage.get(key), null);
+    return record && (verifiedBody(record) ?? null);
   }
 
   #keyOf(index: number): ByteString {

@@ -7,12 +7,13 @@
  * the hash forest has only one accumulator.
  */
 
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caughtOr } from '../../../base/errors.ts';
 import type { Freshness, MerkleForest, NodeHash, SlotRange } from '../../../merkle/merkle-forest.ts';
 import { BUCKETS_PER_SLOT } from '../../../merkle/merkle-forest.ts';
 import { RowHash } from '../../../merkle/row-hash.ts';
 import { isPageFull, PAGE_BYTES, type Storage, type StorageEntry } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import { peekStored } from '../../../replica/stored-bytes.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { Table } from '../../../ring/table.ts';
 import { type RowKey, rowKeySlot, slotStart } from '../../../rows/key.ts';
@@ -393,13 +394,10 @@ export class RepairRows implements LocalRows {
   }
 
   rowOf(rowKey: RowKey): Row | undefined {
-    try {
-      const row = this.#storage.get(rowKey);
-      return row !== undefined && this.#copier.isTransferable(rowKey, row) ? row : undefined;
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      return undefined;
-    }
+    const row = peekStored(this.#storage, rowKey);
+    return row !== undefined && caughtOr(() => this.#copier.isTransferable(rowKey, row), false)
+      ? row
+      : undefined;
   }
 
   merge(peer: NodeId, rowKey: RowKey, row: Row, source: 'sync' | 'request', done: StepDone): void {

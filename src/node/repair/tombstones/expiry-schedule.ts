@@ -6,7 +6,7 @@
  * and another scan finds them before their time.
  */
 
-import { CodedError } from '../../../base/errors.ts';
+import { caughtOr } from '../../../base/errors.ts';
 import type { Storage, StorageEntry } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
@@ -34,12 +34,7 @@ export interface ScheduleDependencies {
 
 /** Returns undefined also for a row that cannot be read. */
 export function readableRowOf(replica: Pick<Replica, 'current'>, rowKey: RowKey): Row | undefined {
-  try {
-    return replica.current(rowKey);
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    return undefined;
-  }
+  return caughtOr(() => replica.current(rowKey), undefined);
 }
 
 export class ExpirySchedule {
