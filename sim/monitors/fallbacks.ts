@@ -124,7 +124,7 @@ export class FallbackMonitor {
   ): void {
     const at = this.#schedule.now;
     this.#reachability.sample();
-    const plansOf = (key: string) => context.sites?.preferred(key, policy) ?? context.plans;
+    const plansOf = (key: string) => context.sites?.plans.preferred(key, policy) ?? context.plans;
     const replicaSets = keys.map((key) => plansOf(key).of(slotOf(key)).replicas);
     if ((isSplit && spansSlots(keys)) || this.#isLent(context, keys))
       replicaSets.push(plansOf(keys[0] ?? '').of(WIDE_SLOT).replicas);

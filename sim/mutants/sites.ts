@@ -145,6 +145,6 @@ export const SITE_MUTANTS: readonly Mutant[] = [
   {
     name: 'deadline-extended-after-overflow',
     description: 'a request between sites is retried although a send queue has overflowed',
-    patches: [{ file: outages, original: 'links.overflowedAt < request.startedAt', mutated: 'true' }],
+    patches: [{ file: outages, original: 'links.frames.overflowedAt < request.startedAt', mutated: 'true' }],
   },
 ];

@@ -6,7 +6,7 @@ import type { Spans } from '../base/spans.ts';
 import { mapInSteps, runToEnd, STEP_ITEMS, type Steps, sortInSteps } from '../base/steps.ts';
 import { AbbreviatedEntry } from './abbreviations.ts';
 import { isCollectionKind } from './collection-write.ts';
-import type { Bucketing, DerivedIndex } from './entry-index.ts';
+import type { DerivedIndex, EntryIndex } from './entry-index.ts';
 import type { Layout } from './layout.ts';
 import type { Entry, NamedValue } from './part.ts';
 import { isSameDigest, type PartLimits, seriesIn, tooManyNamesError } from './parts.ts';
@@ -208,16 +208,6 @@ export abstract class CollectionView {
     return this.layout.byFullName();
   }
 
-  /** Returns the rank of a member's entry in `byScore`. */
-  scoreRankOf(entry: Entry): number {
-    return this.layout.entries.scoreRankOf(entry);
-  }
-
-  /** Returns all entries of a list or stream, ordered by their bucket and then by name. */
-  byBucket(bucketing: Bucketing): Steps<SortedList<Entry>> {
-    return this.layout.entries.byBucket(bucketing);
-  }
-
   /** It lasts as long as the index of the entries. */
   get derivedIndex(): DerivedIndex | undefined {
     return this.layout.entries.derived;
@@ -227,19 +217,9 @@ export abstract class CollectionView {
     this.layout.entries.derived = index;
   }
 
-  /** Returns all entries, ordered by the hash of their names. */
-  byHash(): Steps<SortedList<Entry>> {
-    return this.layout.entries.byHash();
-  }
-
-  /** True if `byHash` takes no steps. */
-  get hasByHash(): boolean {
-    return this.layout.entries.hasByHash;
-  }
-
-  /** See `EntryIndex.prepareByHash`. */
-  prepareByHash(): Steps<void> {
-    return this.layout.entries.prepareByHash();
+  /** The orders of the entries other than by name. */
+  get orders(): Pick<EntryIndex, 'scoreRankOf' | 'byBucket' | 'byHash' | 'hasByHash' | 'prepareByHash'> {
+    return this.layout.entries;
   }
 
   /** See `Layout.indexBytes`. */

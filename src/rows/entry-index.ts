@@ -160,6 +160,7 @@ export class EntryIndex {
     return order;
   }
 
+  /** Returns the rank of a member's entry in `byScore`. */
   scoreRankOf(entry: Entry): number {
     const { byScore } = this;
     return byScore.rankOf(byScore.find((other) => this.#orders.byScore(other, entry)));
@@ -186,6 +187,7 @@ export class EntryIndex {
     return this.#indexBy(isBeforeByHash, sortedByHash);
   }
 
+  /** True if `byHash` takes no steps. */
   get hasByHash(): boolean {
     return this.#secondary?.has(isBeforeByHash) === true;
   }
@@ -224,6 +226,7 @@ export class EntryIndex {
     return entries;
   }
 
+  /** Returns all entries of a list or stream, ordered by their bucket and then by name. */
   byBucket({ bucketOf, isBefore }: Bucketing): Steps<SortedList<Entry>> {
     return this.#indexBy(isBefore, (entries) => sortedByBucket(entries, bucketOf));
   }

@@ -632,7 +632,7 @@ export class Stream {
 
   /** Returns the first entries that are beyond an ID for each writer, without visiting the others. */
   *#entriesAfter(idOfWriter: (writer: ByteString) => StreamId, countMax: number): Steps<Entry[]> {
-    const order = yield* this.#values.byBucket(writers);
+    const order = yield* this.#values.orders.byBucket(writers);
     const rankOf = (writer: ByteString, name: ByteString): number =>
       order.rankOf(
         order.find((other) => {

@@ -67,9 +67,9 @@ export function scanHandler(kind: number, render?: RenderValue, word?: string): 
 
 /** The leader answers until this node has sorted its own index, which it begins now. */
 function mayUseIndex({ node }: Call, index: Collection): boolean {
-  if (index.hasByHash || index.size <= UNPAUSED_ORDER_SIZE_MAX) return true;
-  node.runSteps(untilNodeStops(index.prepareByHash()));
-  return index.hasByHash;
+  if (index.orders.hasByHash || index.size <= UNPAUSED_ORDER_SIZE_MAX) return true;
+  node.runSteps(untilNodeStops(index.orders.prepareByHash()));
+  return index.orders.hasByHash;
 }
 
 function* untilNodeStops(steps: Steps<void>): Steps<void> {
@@ -96,7 +96,7 @@ function* page(
   let next = 0;
   if (!compactEncodings.has(encodingOf(collection))) {
     const { size } = collection;
-    const byHash = yield* collection.byHash();
+    const byHash = yield* collection.orders.byHash();
     const from = byHash.rankOf(byHash.find((entry) => hashOfEntry(entry) < cursor));
     const hashAt = (at: number): number => hashOfEntry(byHash.at(at)!);
     let end = Math.min(from + count, size);

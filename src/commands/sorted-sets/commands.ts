@@ -192,7 +192,7 @@ function rankHandler(isReverse: boolean): Handler {
     expectKind(set, KIND_SORTED_SET);
     const entry = set.entryOf(byteString(args[2]!));
     if (entry === undefined) return withScore ? NULL_ARRAY : null;
-    const index = set.scoreRankOf(entry);
+    const index = set.orders.scoreRankOf(entry);
     const rank = isReverse ? set.size - 1 - index : index;
     return withScore ? [rank, new DoubleReply(scoreOfEntry(entry))] : rank;
   });

@@ -207,6 +207,6 @@ export class NodeLoop {
     siteLane?.quorums.reads.stopSharing();
     sites?.sender.endIteration();
     this.#isAboutToSend = false;
-    links.flush();
+    links.frames.flush();
   }
 }

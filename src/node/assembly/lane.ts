@@ -92,7 +92,7 @@ export class NodeLane implements RequestLane, LeaderlessLane {
     this.transactions = new TransactionTable(this, shared.policies, updates);
     this.large = new LargeRequests(this.node, wake);
     this.quorums = new LeaderlessPath(this, wake);
-    this.admission = new Admission(this, shared.policies, this.quorums);
+    this.admission = new Admission(this, shared.policies, this.quorums.batches);
     this.fallback = new PathChoice(this, this.quorums);
     this.requests = new Requests(this, this.fallback, this.quorums);
     this.keyspace = new KeyspaceRequests(this, this.requests, scans);
@@ -106,6 +106,6 @@ export class NodeLane implements RequestLane, LeaderlessLane {
   /** Starts the requests that have waited for the end of the event-loop iteration. */
   endIteration(): void {
     this.large.endIteration();
-    this.quorums.endIteration();
+    this.quorums.batches.endIteration();
   }
 }

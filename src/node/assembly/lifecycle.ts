@@ -109,7 +109,7 @@ export class Lifecycle {
     inFlight.expireAll();
     groups.stop();
     links.leave();
-    links.flush();
+    links.frames.flush();
   }
 
   /** Installs a later epoch. The topology handler calls it between messages. */
@@ -128,7 +128,7 @@ export class Lifecycle {
     lanes.adoptInSiteLane();
     groups.adoptTopology();
     // Send pending messages to departing members before their connections are closed.
-    links.epoch = topology.epoch;
+    links.frames.epoch = topology.epoch;
     links.setMembers(topology.members, shared.now());
     detours.setPeers(topology.members, topology.epoch);
     clusterLane.node.peerRecords.setMembers([...links.all()].map(({ member }) => member.id));

@@ -44,8 +44,8 @@ export class RowChanges {
     services.expiries.observe(rowKey, row);
     services.reaper.observe(rowKey, row);
     services.prefixExpiries.rowChanged(rowKey, row);
-    clusterLane.quorums.rowChanged(rowKey);
-    siteLane?.quorums.rowChanged(rowKey);
+    clusterLane.quorums.batches.rowChanged(rowKey);
+    siteLane?.quorums.batches.rowChanged(rowKey);
     if (services.pubsub.hasNodeTopics) services.pubsub.rowChanged(rowKey);
   }
 

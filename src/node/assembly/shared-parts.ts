@@ -220,6 +220,6 @@ function makeLinks(
   });
   const linked = { self, members, transport, ownDelays, random, limits, log, offset, now };
   const links = new Links(linked, events, wake);
-  links.epoch = epoch;
+  links.frames.epoch = epoch;
   return links;
 }

@@ -17,35 +17,20 @@ export class LeaderlessPath {
   readonly reads: LeaderlessReads;
   readonly writes: LeaderlessWrites;
   readonly updates: LeaderlessUpdates;
+  readonly batches: UpdateBatches;
   readonly #lane: LeaderlessLane;
-  readonly #batches: UpdateBatches;
 
   /** @param wake schedules a callback at the end of the event-loop iteration */
   constructor(lane: LeaderlessLane, wake: () => void) {
     this.#lane = lane;
-    this.#batches = new UpdateBatches(lane, wake);
+    this.batches = new UpdateBatches(lane, wake);
     this.reads = new LeaderlessReads(lane);
     this.writes = new LeaderlessWrites(lane);
-    this.updates = new LeaderlessUpdates(lane, this.#batches);
-  }
-
-  /** The number of unanswered updates that this node coordinates. */
-  get waiting(): number {
-    return this.#batches.waiting;
-  }
-
-  /** Starts the queued update batches. Call it at the end of each event-loop iteration. */
-  endIteration(): void {
-    this.#batches.endIteration();
-  }
-
-  /** Called for every row that changes in storage. */
-  rowChanged(rowKey: RowKey): void {
-    this.#batches.rowChanged(rowKey);
+    this.updates = new LeaderlessUpdates(lane, this.batches);
   }
 
   tick(now: number): void {
-    this.#batches.tick(now);
+    this.batches.tick(now);
     this.reads.copies.tick(now);
   }
 
@@ -63,6 +48,6 @@ export class LeaderlessPath {
   }
 
   deferDelete(rowKey: RowKey): void {
-    this.#batches.deferred.add(rowKey);
+    this.batches.deferred.add(rowKey);
   }
 }

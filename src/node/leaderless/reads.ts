@@ -37,7 +37,7 @@ export class LeaderlessReads {
   /** The reads started in this iteration, which other reads of the same key may join. */
   #shared: Map<RowKey, QuorumRead> = new Map();
   /**
-   * `Links.framesSent` before those reads started. Once a frame has left, a peer may already have answered them. A read that
+   * `frames.framesSent` before those reads started. Once a frame has left, a peer may already have answered them. A read that
    * joined after that could miss a write that was acknowledged before it arrived.
    */
   #framesSent = 0;
@@ -53,7 +53,7 @@ export class LeaderlessReads {
   stopSharing(): void {
     // Not `clear`: see `young-map.ts`.
     if (this.#shared.size > 0) this.#shared = new Map();
-    this.#framesSent = this.#lane.node.links.framesSent;
+    this.#framesSent = this.#lane.node.links.frames.framesSent;
   }
 
   /** See `Reads.read`. */
@@ -176,7 +176,7 @@ export class LeaderlessReads {
   /** Starts a quorum read, or joins an equivalent one from this iteration. */
   #readByQuorum(rowKey: RowKey, plan: Plan, policy: Policy, deadline: number, onRow: ReadDone): void {
     const lane = this.#lane;
-    if (lane.node.links.framesSent !== this.#framesSent) this.stopSharing();
+    if (lane.node.links.frames.framesSent !== this.#framesSent) this.stopSharing();
     const joined = this.#shared.get(rowKey);
     const near = joined !== undefined && Math.abs(joined.deadline - deadline) <= sharedDeadlineMs;
     if (near && !joined.isFinished && joined.policy === policy) {

@@ -59,10 +59,10 @@ export class LeaderlessWrites {
     const { replica } = lane.node;
     // Eviction runs between iterations of the event loop. An embedding caller that writes in a synchronous loop would keep it
     // from running, so the write takes the asynchronous path while eviction is overdue.
-    if (!replica.mayPut(rowKey) || lane.node.capacity.isEvictionOverdue) return undefined;
+    if (!replica.merger.mayPut(rowKey) || lane.node.capacity.isEvictionOverdue) return undefined;
     try {
       const row = encodeRowTransient(rowKey, body, nextTimestamp(lane.node));
-      return replica.put(rowKey, row) ? storedHere : undefined;
+      return replica.merger.put(rowKey, row) ? storedHere : undefined;
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       return undefined;

@@ -223,7 +223,7 @@ export class KeyRequests {
     const { layout } = groups;
     if (layout.groups.size === 1) return 1;
     const { sites, plans } = laneOfKey(this.#lanes, key, options);
-    return layout.ownerOf((sites?.preferred(key, policy) ?? plans).of(slotOf(key)))?.number ?? -1;
+    return layout.ownerOf((sites?.plans.preferred(key, policy) ?? plans).of(slotOf(key)))?.number ?? -1;
   }
 
   admitExcess(key: ByteString, bytes: number, excessBytesMax: number): boolean {

@@ -127,7 +127,7 @@ describe('horizons', () => {
     replica.raiseHorizon(partition, 80, ignored);
     replica.commit();
     assert.equal(horizonOfRow(replica, key), 80);
-    assert.equal(replica.dropRows([{ key, timestamp: rowTimestamp(held) }], undefined), 1);
+    assert.equal(replica.cleaner.dropRows([{ key, timestamp: rowTimestamp(held) }], undefined), 1);
     assert.equal(horizonOfRow(replica, key), 0);
   });
 
@@ -167,11 +167,11 @@ describe('horizons', () => {
     replica.raiseHorizon(partition, 49, ignored);
     replica.commit();
     assert.equal(replica.isGone(key, row(50, KIND_TOMBSTONE)), false);
-    assert.equal(replica.cleanUp([{ key, value: row(50, KIND_TOMBSTONE) }], 0), 0);
+    assert.equal(replica.cleaner.cleanUp([{ key, value: row(50, KIND_TOMBSTONE) }], 0), 0);
     replica.raiseHorizon(partition, 50, ignored);
     assert.equal(replica.isGone(key, row(50, KIND_TOMBSTONE)), true);
     assert.equal(replica.isGone(key, row(50)), false, 'a live row stays');
-    assert.equal(replica.cleanUp([{ key, value: row(50, KIND_TOMBSTONE) }], 0), 1);
+    assert.equal(replica.cleaner.cleanUp([{ key, value: row(50, KIND_TOMBSTONE) }], 0), 1);
     replica.commit();
     assert.equal(storage.get(key), undefined);
     assert.equal(
@@ -207,8 +207,8 @@ describe('horizons', () => {
     mergeResult(replica, row(50));
     const timestamp = row(50).slice(2, 22);
     mergeResult(replica, row(60));
-    assert.equal(replica.dropRows([{ key, timestamp }], undefined), 0);
-    assert.equal(replica.dropRows([{ key, timestamp: row(60).slice(2, 22) }], undefined), 1);
+    assert.equal(replica.cleaner.dropRows([{ key, timestamp }], undefined), 0);
+    assert.equal(replica.cleaner.dropRows([{ key, timestamp: row(60).slice(2, 22) }], undefined), 1);
     replica.commit();
     assert.equal(storage.get(key), undefined);
   });
@@ -226,7 +226,7 @@ describe('horizons', () => {
     });
     replica.start({ time: 0, logical: 0 });
     mergeResult(replica, row(50));
-    replica.dropRows([{ key, timestamp: row(50).slice(2, 22) }], undefined);
+    replica.cleaner.dropRows([{ key, timestamp: row(50).slice(2, 22) }], undefined);
     replica.commit();
     assert.deepEqual(changed, [key, key]);
   });
@@ -249,7 +249,7 @@ describe('siblings behind the horizon', () => {
   /** Runs the sweep on the key. */
   const sweep = (replica: Replica, storage: ManualStorage): void => {
     const entries = [...storage.entries].filter(([name]) => name === key);
-    replica.cleanUp(
+    replica.cleaner.cleanUp(
       entries.map(([name, value]) => ({ key: name, value })),
       0,
     );
@@ -317,11 +317,11 @@ describe('siblings behind the horizon', () => {
     storage.entries.set(key, damaged);
     const newer = siblings([event(120, 8)], [event(120, 8)]);
     assert.equal(
-      replica.replaceDamaged(key, newer, 130),
+      replica.merger.replaceDamaged(key, newer, 130),
       false,
       'a write in flight may depend on the damaged row',
     );
-    assert.equal(replica.replaceDamaged(key, held, Number.POSITIVE_INFINITY), true);
+    assert.equal(replica.merger.replaceDamaged(key, held, Number.POSITIVE_INFINITY), true);
     replica.commit();
     assert.deepEqual(shownTimes(replica), [100]);
   });

@@ -76,7 +76,7 @@ it('a replica stores the same rows with and without cached lookups', async () =>
         for (const { replica, storage } of [plain, other]) {
           if (kind === 'merge' || kind === 'store')
             replica.merge(key, row, undefined, 'sync', baseOf(actor, count));
-          if (kind === 'drop') replica.dropRows([{ key, timestamp }], undefined);
+          if (kind === 'drop') replica.cleaner.dropRows([{ key, timestamp }], undefined);
           if (kind === 'flush')
             replica.flushes.raise(encodeTimestamp({ time: 10 * count, logical: 0, actor, counter: 0 }));
           if (kind === 'submit' || kind === 'store') replica.commit();

@@ -419,7 +419,7 @@ describe('the sweep', () => {
     raise(5);
     replica.commit();
     storage.complete();
-    assert.equal(replica.cleanUp([entry(row(4)), entry(expired, otherKey)], 200), 2);
+    assert.equal(replica.cleaner.cleanUp([entry(row(4)), entry(expired, otherKey)], 200), 2);
     replica.commit();
     storage.complete();
     assert.equal(storage.entries.has(rowKey), false);
@@ -437,11 +437,11 @@ describe('the sweep', () => {
     const page = [entry(row(4))];
     storage.entries.set(rowKey, row(4));
     merge(row(8));
-    assert.equal(replica.cleanUp(page, 0), 0, 'queued');
+    assert.equal(replica.cleaner.cleanUp(page, 0), 0, 'queued');
     replica.commit();
-    assert.equal(replica.cleanUp(page, 0), 0, 'in flight');
+    assert.equal(replica.cleaner.cleanUp(page, 0), 0, 'in flight');
     storage.complete();
-    assert.equal(replica.cleanUp(page, 0), 0, 'stored');
+    assert.equal(replica.cleaner.cleanUp(page, 0), 0, 'stored');
     assert.deepEqual(storage.entries.get(rowKey), row(8));
   });
 
@@ -451,7 +451,7 @@ describe('the sweep', () => {
     raise(5);
     replica.commit();
     storage.complete();
-    assert.equal(replica.cleanUp([entry(row(4))], 0), 1);
+    assert.equal(replica.cleaner.cleanUp([entry(row(4))], 0), 1);
     merge(row(8));
     replica.commit();
     storage.complete();
@@ -462,7 +462,7 @@ describe('the sweep', () => {
     const { replica, storage, raise } = newFixture();
     storage.entries.set(rowKey, row(4));
     raise(5);
-    assert.equal(replica.cleanUp([entry(row(4))], 0), 0);
+    assert.equal(replica.cleaner.cleanUp([entry(row(4))], 0), 0);
   });
 });
 
@@ -534,11 +534,15 @@ describe('damaged rows', () => {
 
     test('replaces a damaged row with an older one', () => {
       const { replica, storage, read, merge } = damaged(1000).fixture;
-      assert.equal(replica.replaceDamaged(rowKey, row(900), longAfter), true);
+      assert.equal(replica.merger.replaceDamaged(rowKey, row(900), longAfter), true);
       replica.commit();
       storage.complete();
       assert.deepEqual(read().row, row(900));
-      assert.equal(replica.replaceDamaged(rowKey, row(800), longAfter), false, 'the row is intact now');
+      assert.equal(
+        replica.merger.replaceDamaged(rowKey, row(800), longAfter),
+        false,
+        'the row is intact now',
+      );
       merge(row(1000));
       replica.commit();
       storage.complete();
@@ -549,33 +553,37 @@ describe('damaged rows', () => {
       const { fixture, bytes } = damaged(1000);
       const { replica, storage } = fixture;
       for (const wall of [900, 1000, 60_000]) {
-        assert.equal(replica.replaceDamaged(rowKey, row(900), wall), false);
-        assert.equal(replica.replaceDamaged(rowKey, undefined, wall), false);
+        assert.equal(replica.merger.replaceDamaged(rowKey, row(900), wall), false);
+        assert.equal(replica.merger.replaceDamaged(rowKey, undefined, wall), false);
       }
       replica.commit();
       assert.equal(storage.pending.length, 0);
       assert.deepEqual(storage.entries.get(rowKey), bytes);
-      assert.equal(replica.replaceDamaged(rowKey, row(1000), 1000), true);
+      assert.equal(replica.merger.replaceDamaged(rowKey, row(1000), 1000), true);
     });
 
     test('deletes the damaged row if the quorum has no row, or a flushed one', () => {
       const { replica, storage } = damaged(1000).fixture;
-      assert.equal(replica.replaceDamaged(rowKey, undefined, longAfter), true);
+      assert.equal(replica.merger.replaceDamaged(rowKey, undefined, longAfter), true);
       replica.commit();
       storage.complete();
       assert.equal(storage.entries.has(rowKey), false);
-      assert.equal(replica.replaceDamaged(rowKey, row(5), longAfter), false, 'a missing row is not damaged');
+      assert.equal(
+        replica.merger.replaceDamaged(rowKey, row(5), longAfter),
+        false,
+        'a missing row is not damaged',
+      );
 
       const other = damaged(1000).fixture;
       other.raise(950);
       assert.equal(
-        other.replica.replaceDamaged(rowKey, row(900), longAfter),
+        other.replica.merger.replaceDamaged(rowKey, row(900), longAfter),
         false,
         'the flush mark is not durable yet',
       );
       other.replica.commit();
       other.storage.complete();
-      assert.equal(other.replica.replaceDamaged(rowKey, row(900), longAfter), true);
+      assert.equal(other.replica.merger.replaceDamaged(rowKey, row(900), longAfter), true);
       other.replica.commit();
       other.storage.complete();
       assert.equal(other.storage.entries.has(rowKey), false);
@@ -584,14 +592,14 @@ describe('damaged rows', () => {
     test('skips a key with a pending write, but replaces a row that the engine reports as corrupt', () => {
       const { replica, storage, merge, read } = damaged(1000).fixture;
       merge(row(1001));
-      assert.equal(replica.replaceDamaged(rowKey, row(900), longAfter), false);
+      assert.equal(replica.merger.replaceDamaged(rowKey, row(900), longAfter), false);
       replica.commit();
-      assert.equal(replica.replaceDamaged(rowKey, row(900), longAfter), false);
+      assert.equal(replica.merger.replaceDamaged(rowKey, row(900), longAfter), false);
       storage.complete();
       storage.getError = new CodedError('unavailable', 'none', 'being reopened');
-      assert.equal(replica.replaceDamaged(rowKey, row(900), longAfter), false);
+      assert.equal(replica.merger.replaceDamaged(rowKey, row(900), longAfter), false);
       storage.getError = new CodedError('corrupt', 'none', 'a block fails its checksum');
-      assert.equal(replica.replaceDamaged(rowKey, row(900), longAfter), true);
+      assert.equal(replica.merger.replaceDamaged(rowKey, row(900), longAfter), true);
       replica.commit();
       storage.complete();
       storage.getError = undefined;

@@ -43,7 +43,7 @@ export class ClockRecovery implements FamilyHandler {
     const { identity, links, limits } = context;
     identity.timestampUsed = this.#timestampUsed();
     const behindMs = clockSetBackMs(context);
-    if (behindMs === 0 || links.clockSkewed) {
+    if (behindMs === 0 || links.clocks.isSelfSkewed) {
       this.#behindSince = undefined;
       return;
     }

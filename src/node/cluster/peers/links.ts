@@ -58,6 +58,8 @@ export interface LinksOptions {
 }
 
 export class Links implements Liveness {
+  readonly frames: OutgoingFrames;
+  readonly clocks: ClockMajority;
   readonly slow: SlowMembers;
   #self: Member;
   #links: Map<NodeId, Link> = new Map();
@@ -67,10 +69,8 @@ export class Links implements Liveness {
   readonly #transport: LinkTransport;
   readonly #limits: NodeLimits;
   readonly #events: LinkEvents;
-  readonly #frames: OutgoingFrames;
   readonly #probes: Probes;
   readonly #liveness: LinkLiveness;
-  readonly #majority: ClockMajority;
   /** One member of each other machine, because a machine has one clock. */
   #clockPeers: readonly Link[] = [];
   /** The highest frame number sent to any removed member in this run. */
@@ -100,9 +100,9 @@ export class Links implements Liveness {
       log,
     );
     this.#membership = membership;
-    this.#frames = frames;
+    this.frames = frames;
     this.slow = slow;
-    this.#majority = new ClockMajority(limits, log);
+    this.clocks = new ClockMajority(limits, log);
     this.#probes = new Probes({ frames, membership, slow, transport, limits, offset });
     const changed = (link: Link): void => events.livenessChanged(link);
     this.#liveness = new LinkLiveness({ membership, transport, limits, log, changed });
@@ -170,9 +170,9 @@ export class Links implements Liveness {
       this.#links.set(member.id, link);
       this.#byNumber[number] = link;
     }
-    this.#majority.setPeerCount(this.#links.size);
+    this.clocks.setPeerCount(this.#links.size);
     const { site } = this.#self;
-    this.#majority.votingSite =
+    this.clocks.votingSite =
       machineCountOf(members.filter((member) => member.site === site)) >= 3 ? site : undefined;
     const machines = Map.groupBy(this.#links.values(), ({ member }) => machineOf(member.id));
     machines.delete(machineOf(this.#self.id));
@@ -180,7 +180,7 @@ export class Links implements Liveness {
   }
 
   #drop(link: Link): void {
-    if (link.writer.length > 0) this.#frames.send(link);
+    if (link.writer.length > 0) this.frames.send(link);
     // The member may rejoin without a restart, and still remember the number of this node's last frame. Its new link
     // must continue above that number, or the member would drop the frames as duplicates.
     this.#frameSequenceDropped = Math.max(this.#frameSequenceDropped, link.frameSequence);
@@ -337,41 +337,18 @@ export class Links implements Liveness {
   writer(link: Link, staysWithPrevious = false): ByteWriter | undefined {
     link.awaitsReply = true;
     link.recentMessages++;
-    return this.#frames.writer(link, false, staysWithPrevious);
+    return this.frames.writer(link, false, staysWithPrevious);
   }
 
   /** Like `writer`, for a message without a reply. Silence after it causes no ping. */
   oneWayWriter(link: Link): ByteWriter | undefined {
     link.recentMessages++;
-    return this.#frames.writer(link);
+    return this.frames.writer(link);
   }
 
   /** Like `writer`, for a message that is not urgent. It is sent with the next urgent message, or within two ticks. */
   deferredWriter(link: Link): ByteWriter | undefined {
-    return this.#frames.writer(link, true);
-  }
-
-  /** Sends the frames of this iteration. */
-  flush(): void {
-    this.#frames.flush();
-  }
-
-  /** See `OutgoingFrames.epoch`. */
-  set epoch(epoch: number) {
-    this.#frames.epoch = epoch;
-  }
-
-  get framesSent(): number {
-    return this.#frames.framesSent;
-  }
-
-  get messagesSent(): number {
-    return this.#frames.messagesSent;
-  }
-
-  /** See `OutgoingFrames.overflowedAt`. */
-  get overflowedAt(): number {
-    return this.#frames.overflowedAt;
+    return this.frames.writer(link, true);
   }
 
   // Connections.
@@ -404,7 +381,7 @@ export class Links implements Liveness {
   }
 
   #closed(link: Link, reason: string): void {
-    this.#frames.discard(link);
+    this.frames.discard(link);
     if (link.withheld !== undefined) link.withheld = [];
     link.generation++;
     link.clock.connectionLost();
@@ -465,7 +442,7 @@ export class Links implements Liveness {
     link.delay.distanceMs = this.#distanceMsOf(link);
     link.delay.pongReceived(sequence, now);
     link.isNewMember = false;
-    this.#majority.decide(this.#clockPeers, now, wall);
+    this.clocks.decide(this.#clockPeers, now, wall);
   }
 
   /** Returns the round trip that is normal for a peer's site, with room for jitter; 0 for this node's own site. */
@@ -478,36 +455,26 @@ export class Links implements Liveness {
     return 1.5 * shortestMs;
   }
 
-  /** See `ClockMajority.isSelfSkewed`. */
-  get clockSkewed(): boolean {
-    return this.#majority.isSelfSkewed;
-  }
-
-  /** See `ClockMajority.isOutvoted`. */
-  get isClockOutvoted(): boolean {
-    return this.#majority.isOutvoted;
-  }
-
   /**
-   * Returns `clockSkewed`, recomputed if it is outdated, so that a local clock step is detected before a
+   * Returns `clocks.isSelfSkewed`, recomputed if it is outdated, so that a local clock step is detected before a
    * timestamp is issued.
    */
   isClockSkewed(now: number, wall: number): boolean {
-    const majority = this.#majority;
+    const majority = this.clocks;
     if (majority.isOutdated(now, wall)) majority.decide(this.#clockPeers, now, wall);
     return majority.isSelfSkewed;
   }
 
   /** See `ClockMajority.isConfirmed`. */
   isClockConfirmed(now: number, wall: number): boolean {
-    return this.#majority.isConfirmed(this.#clockPeers, now, wall);
+    return this.clocks.isConfirmed(this.#clockPeers, now, wall);
   }
 
   /** Returns a member's clock minus ours in milliseconds, or null if the sample is too old. */
   clockOffsetOf(id: NodeId, now: number, wall: number): number | null {
     if (id === this.#self.id) return 0;
     const link = this.#links.get(id);
-    return link === undefined ? null : this.#majority.offsetOf(link, now, wall);
+    return link === undefined ? null : this.clocks.offsetOf(link, now, wall);
   }
 
   /** Runs heartbeats and failure detection. Pings carry `wall` for the peers' clock checks. */
@@ -521,7 +488,7 @@ export class Links implements Liveness {
     this.isClockSkewed(now, wall);
     for (const link of this.#links.values()) {
       if (!link.up) continue;
-      this.#frames.tick(link, now);
+      this.frames.tick(link, now);
       this.#liveness.tick(link, now, localPauseMs);
     }
     this.#membership.tick(now);

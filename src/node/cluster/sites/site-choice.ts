@@ -15,7 +15,7 @@ export function plansFor(
   policy: Policy,
 ): PlanCache {
   return (
-    sites?.available(
+    sites?.plans.available(
       key,
       policy,
       nodesNeeded(kind, policy),
@@ -26,7 +26,7 @@ export function plansFor(
 
 /** Returns true if requests for the key normally run in another site. */
 export function isHomeElsewhere({ sites, plans }: Lane, key: ByteString, policy: Policy): boolean {
-  return sites !== undefined && sites.preferred(key, policy) !== plans;
+  return sites !== undefined && sites.plans.preferred(key, policy) !== plans;
 }
 
 /** Returns how many nodes must answer a request. */

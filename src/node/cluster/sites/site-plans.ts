@@ -74,13 +74,20 @@ export class SitePlans {
     for (const { plans } of this.#all.values()) plans.invalidate();
   }
 
-  /** See `Sites.preferred`. A linearizable policy marks a request of the site lane itself, such as for a loan. */
+  /**
+   * Returns the plans of the site that normally runs requests for the key: its home, or else this node's. A linearizable
+   * policy marks a request of the site lane itself, such as for a loan.
+   */
   preferred(key: ByteString, policy: Policy): PlanCache {
     if (isLinearizablePolicy(policy, this.#context.n)) return this.own;
     return this.#homeOf(key) ?? this.#first;
   }
 
-  /** See `Sites.available`. Under a strict quorum a key never leaves its home. */
+  /**
+   * Like `preferred`, unless fewer than `needed` nodes can be reached there, and that many in another site. Under a strict
+   * quorum a key never leaves its home.
+   * @param prefersReplica a site that has only fallback nodes left comes last
+   */
   available(key: ByteString, policy: Policy, needed: number, prefersReplica: boolean): PlanCache {
     const preferred = this.preferred(key, policy);
     const slot = slotOf(key);
@@ -99,7 +106,7 @@ export class SitePlans {
     return serving.find(isSuitable) ?? serving.find(isAvailable) ?? preferred;
   }
 
-  /** See `Sites.isWrittenBySeveral`. */
+  /** Returns true if several sites run requests, and the key has no home among them. */
   isWrittenBySeveral(key: ByteString): boolean {
     return this.#serving.size > 1 && this.#homeOf(key) === undefined;
   }

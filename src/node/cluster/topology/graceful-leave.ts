@@ -74,7 +74,7 @@ export class GracefulLeave {
       this.#announcedAt = now;
       const { inFlight, links } = this.#context;
       inFlight.expireAll();
-      links.epoch = topology.epoch;
+      links.frames.epoch = topology.epoch;
       links.announce();
     }
     return now - this.#announcedAt >= leaveTimeoutMs || this.#unconfirmed(topology, true).length === 0;

@@ -91,7 +91,7 @@ export class Admission {
       );
     }
     // Check again, so that a clock that was just corrected is trusted immediately.
-    if (forWrite && links.clockSkewed && links.isClockSkewed(lane.node.now(), lane.node.wall()))
+    if (forWrite && links.clocks.isSelfSkewed && links.isClockSkewed(lane.node.now(), lane.node.wall()))
       return clockSkewError(lane.node, 'written');
     if (this.isFull && !isUndo) {
       lane.node.counters.failuresOverload++;

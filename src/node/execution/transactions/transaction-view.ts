@@ -382,7 +382,7 @@ export class TransactionView implements KeysView {
   }
 
   isWrittenBySeveralSites(key: ByteString): boolean {
-    return this.#lane.sites?.isWrittenBySeveral(key) === true;
+    return this.#lane.sites?.plans.isWrittenBySeveral(key) === true;
   }
 
   get keyspace(): Keyspace {

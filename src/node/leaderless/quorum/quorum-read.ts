@@ -710,7 +710,7 @@ function replaceCorruptRow(
   if (isTooFarAhead(lane.node, timestamp)) return;
   observeTimestamp(lane.node, timestamp);
   if (hasStrictQuorumOverlap(policy, lane.n)) {
-    if (lane.node.replica.replaceDamaged(rowKey, row, timestampNow(lane.node)))
+    if (lane.node.replica.merger.replaceDamaged(rowKey, row, timestampNow(lane.node)))
       lane.node.counters.repairsAfter++;
   } else if (row !== undefined) {
     // A smaller or sloppy quorum may have missed the newest row, so replace the local one only if this is not

@@ -1,9 +1,7 @@
 /** Connects a site lane with the other sites: chooses the site of each request, and sends and receives relays. */
 
-import type { ByteReader, ByteString } from '../../../base/bytes.ts';
+import type { ByteReader } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { Policy } from '../../../policy/policy.ts';
-import type { PlanCache } from '../../../quorum/plan.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { Row } from '../../../rows/row.ts';
 import { FAMILY_SITES } from '../../../wire/messages.ts';
@@ -43,18 +41,6 @@ export class SiteHandler implements FamilyHandler, Sites {
 
   get hasOthers(): boolean {
     return this.plans.others.size > 0;
-  }
-
-  isWrittenBySeveral(key: ByteString): boolean {
-    return this.plans.isWrittenBySeveral(key);
-  }
-
-  preferred(key: ByteString, policy: Policy): PlanCache {
-    return this.plans.preferred(key, policy);
-  }
-
-  available(key: ByteString, policy: Policy, needed: number, prefersReplica: boolean): PlanCache {
-    return this.plans.available(key, policy, needed, prefersReplica);
   }
 
   relay(rowKey: RowKey, row: Row): void {

@@ -67,6 +67,7 @@ export class UpdateBatches implements QueueHost {
     this.#queues.delete(slot);
   }
 
+  /** Starts the queued update batches. Call it at the end of each event-loop iteration. */
   endIteration(): void {
     // A batch that completes synchronously may schedule the next one.
     for (let proceed = this.#scheduled.pop(); proceed !== undefined; proceed = this.#scheduled.pop())

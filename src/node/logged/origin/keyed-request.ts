@@ -31,7 +31,8 @@ const returnsMax = 6;
 
 export abstract class KeyedRequest extends LogRequest {
   /** The replica placement of the site that runs the request, and how often the request has changed its site. */
-  plans: PlanCache = this.lane.sites?.preferred(this.operation.key, this.operation.policy) ?? this.lane.plans;
+  plans: PlanCache =
+    this.lane.sites?.plans.preferred(this.operation.key, this.operation.policy) ?? this.lane.plans;
   siteChanges = 0;
   /** True if the request goes to the wide leader, and allows it to borrow the partitions of the keys. */
   mayBorrow = false;

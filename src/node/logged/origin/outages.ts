@@ -226,7 +226,7 @@ export class Outages {
       interSiteRoundTripMs > 0 &&
       !inFlight.closed &&
       request.options.timeoutMs === undefined &&
-      links.overflowedAt < request.startedAt;
+      links.frames.overflowedAt < request.startedAt;
     if (mayExtend && now - request.startedAt < extendedMsMax && hasLiveQuorum) {
       request.refusal = undefined;
       request.extend(INTER_SITE_TRIPS * interSiteRoundTripMs);

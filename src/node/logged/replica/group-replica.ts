@@ -372,7 +372,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   get unfitness(): 'storage' | 'clock' | 'drained' | undefined {
     const { links } = this.#context;
     if (this.failure !== undefined) return 'storage';
-    if (links.clockSkewed || (this.group.isStretched && links.isClockOutvoted)) return 'clock';
+    if (links.clocks.isSelfSkewed || (this.group.isStretched && links.clocks.isOutvoted)) return 'clock';
     return this.#environment.lane('cluster').admission.open ? undefined : 'drained';
   }
 

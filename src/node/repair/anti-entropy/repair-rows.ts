@@ -425,7 +425,7 @@ export class RepairRows implements LocalRows {
   }
 
   drop(entries: readonly { key: RowKey; timestamp: Timestamp }[]): number {
-    return this.#context.replica.dropRows(entries, undefined);
+    return this.#context.replica.cleaner.dropRows(entries, undefined);
   }
 
   raiseHorizon(partition: number, time: number, done: StepDone): void {

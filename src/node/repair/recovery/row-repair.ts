@@ -116,7 +116,7 @@ export class RowRepairer {
     observeTimestamp(context, timestamp);
     const hasTimeoutPassed = afterMs > context.limits.requestTimeoutMs;
     const now = hasTimeoutPassed ? Number.POSITIVE_INFINITY : timestampNow(context);
-    if (!context.replica.replaceDamaged(rowKey, row, now)) return;
+    if (!context.replica.merger.replaceDamaged(rowKey, row, now)) return;
     this.#damaged.delete(rowKey);
   }
 }

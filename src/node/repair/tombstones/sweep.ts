@@ -268,7 +268,7 @@ export class Sweep {
       bytes += rowBytes;
       if (!isRowLive(value, wall)) dead++;
       else if (!replica.isGone(key, value)) continue;
-      if (this.#unstored.has(key) || replica.cleanUp([entry], expiredBefore) === 0) continue;
+      if (this.#unstored.has(key) || replica.cleaner.cleanUp([entry], expiredBefore) === 0) continue;
       this.#unstored.add(key);
       cleaned.push(key);
       cleanedBytes += rowBytes;

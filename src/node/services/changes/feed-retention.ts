@@ -131,7 +131,13 @@ export class FeedRetention {
     this.#deletedUpTo = floor;
     this.#hasDeleted = true;
     // The sweep later finds any row that this pass cannot delete, as on a full disk.
-    return { after, upTo: floor, slots, from: undefined, visit: (entries) => replica.cleanUp(entries, 0) };
+    return {
+      after,
+      upTo: floor,
+      slots,
+      from: undefined,
+      visit: (entries) => replica.cleaner.cleanUp(entries, 0),
+    };
   }
 
   #measure(entries: readonly StorageEntry[]): void {

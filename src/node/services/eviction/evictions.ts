@@ -126,7 +126,7 @@ export class Evictions {
   /** No other node and no record holds an older version, so no tombstone is needed. */
   #drop(rowKey: RowKey, timestamp: Timestamp): void {
     this.#pending.add(rowKey);
-    this.#context.replica.dropRows([{ key: rowKey, timestamp }], {
+    this.#context.replica.cleaner.dropRows([{ key: rowKey, timestamp }], {
       stored: (error) => {
         this.#pending.delete(rowKey);
         if (error === undefined) this.#report(rowKey);

@@ -169,7 +169,7 @@ export class VictimSweep {
     else if (this.#open !== undefined) ranked.pop();
     this.#onSwept(entries);
     this.tombstoneShare += (tombstones.length / Math.max(1, entries.length) - this.tombstoneShare) / 8;
-    const valuesFreed = replica.cleanUp(deadValues, expiredBefore);
+    const valuesFreed = replica.cleaner.cleanUp(deadValues, expiredBefore);
     this.#choose(ranked, valuesFreed > (entries.length - tombstones.length) * deadShareMin, endsPass);
     return { valuesFreed, tombstonesFreed: this.#collect(tombstones), hasMovingRows, endsPass };
   }
@@ -227,7 +227,7 @@ export class VictimSweep {
   /** Removes the tombstones that are no longer needed. A sole member needs none for a key that it may evict. */
   #collect(tombstones: readonly StorageEntry[]): number {
     const { replica, capacity } = this.#context;
-    if (!capacity.evicts || !isSoleMember(this.#context)) return replica.cleanUp(tombstones, 0);
+    if (!capacity.evicts || !isSoleMember(this.#context)) return replica.cleaner.cleanUp(tombstones, 0);
     const unneeded: { key: RowKey; timestamp: Timestamp }[] = [];
     const others: StorageEntry[] = [];
     for (const entry of tombstones) {
@@ -236,6 +236,6 @@ export class VictimSweep {
         unneeded.push({ key, timestamp: rowTimestamp(value) });
       else others.push(entry);
     }
-    return replica.dropRows(unneeded, undefined) + replica.cleanUp(others, 0);
+    return replica.cleaner.dropRows(unneeded, undefined) + replica.cleaner.cleanUp(others, 0);
   }
 }

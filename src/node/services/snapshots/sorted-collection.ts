@@ -163,7 +163,7 @@ export class SortedCollection extends Collection {
     throw new AssertionError('a collection of a snapshot is read by name');
   }
 
-  override byHash(): never {
+  override get orders(): never {
     return this.byScore;
   }
 }

@@ -71,7 +71,7 @@ export class NodeReporter {
   /** Tracks overload and gray failures, and periodically refreshes the gossiped state. */
   tick(now: number): void {
     const { counters, replica } = this.#sources.context;
-    const overloads = counters.failuresOverload + replica.rowsRejectedFull;
+    const overloads = counters.failuresOverload + replica.merger.rowsRejectedFull;
     if (overloads !== this.#overloads) this.#overloadedAt = now;
     this.#overloads = overloads;
     this.#grayFailures.tick(now);
@@ -135,8 +135,8 @@ export class NodeReporter {
       requestsInFlight:
         Math.max(...admissions().map(({ waiting }) => waiting)) + context.groups.report.leadershipsToTransfer,
       writesUnsettled: inFlight.answered,
-      framesSent: links.framesSent,
-      messagesSent: links.messagesSent,
+      framesSent: links.frames.framesSent,
+      messagesSent: links.frames.messagesSent,
       evictedKeys: evictor.evictedKeys,
       dataBytes: replica.size.liveBytes,
       tombstoneBytes: replica.size.tombstoneBytes,
@@ -157,7 +157,7 @@ export class NodeReporter {
       failure: replica.failure,
       stall: this.#grayFailures.stall,
       fullReason: this.#sources.evictor.fullReason,
-      clockSkewed: links.clockSkewed,
+      clockSkewed: links.clocks.isSelfSkewed,
       upgradeWaitsFor: node.upgradeWaitsFor,
       clockSetBackMs: clockSetBackMs(context),
       isOverloaded: context.now() - this.#overloadedAt < REFUSED_RECENTLY_MS,

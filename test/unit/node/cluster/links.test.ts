@@ -69,14 +69,14 @@ class LinksFixture {
 
   up(...ids: readonly string[]): void {
     for (const id of ids) this.links.peerUp(id, this.now);
-    this.links.flush();
+    this.links.frames.flush();
   }
 
   advance(ms: number): void {
     this.now += ms;
     this.wall += ms;
     this.links.tick(this.now, this.wall, new FlushMarks());
-    this.links.flush();
+    this.links.frames.flush();
   }
 
   /** Delivers a peer's PONG for its last PING. Its clock is off by `offsetMs`. */
@@ -151,7 +151,7 @@ describe('when the member list changes,', () => {
     links.pinged(link, 1, gossipOf('a', 0x9_0000, 'a', 'b', 'c'), fixture.now, fixture.wall);
     links.pong(link, 1, fixture.wall, gossipOf('a', 0x9_0000, 'a', 'b', 'c'), fixture.now, fixture.wall);
     links.probeRequested(link, links.get('c'), fixture.now);
-    links.flush();
+    links.frames.flush();
     assert.ok(fixture.sent.every(({ peer }) => peer !== 'a'));
     assert.equal(links.view(links.get('c')!, fixture.now).incarnation, 0x3_0000);
   });
@@ -160,7 +160,7 @@ describe('when the member list changes,', () => {
     const { links } = fixture;
     for (let i = 0; i < 5; i++) {
       links.writer(links.get('a')!)!.u8(1);
-      links.flush();
+      links.frames.flush();
     }
     const last = frameSequence(fixture.sent.filter(({ peer }) => peer === 'a').at(-1)!.frame);
     const before = links.get('a');
@@ -232,7 +232,7 @@ describe('the clock check after a membership change', () => {
     const { links } = fixture;
     fixture.up('a');
     fixture.pong('a', 60_000);
-    assert.ok(links.clockSkewed);
+    assert.ok(links.clocks.isSelfSkewed);
     links.setMembers(membersOf('a', 'b', 'c', 'd'), fixture.now);
     fixture.up('c', 'd');
     assert.ok(links.isClockSkewed(fixture.now, fixture.wall));
@@ -263,16 +263,16 @@ describe('a deferred message', () => {
     };
     const nothing = sentSince(() => {
       late();
-      s.links.flush();
+      s.links.frames.flush();
     });
     const both = sentSince(() => {
       s.links.writer(link)!.raw(new Uint8Array([2, 2]));
       late();
-      s.links.flush();
+      s.links.frames.flush();
     });
     const alone = sentSince(() => {
       late();
-      s.links.flush();
+      s.links.frames.flush();
       s.advance(5);
     });
     assert.deepEqual(nothing, []);
@@ -291,10 +291,10 @@ describe('a deferred message', () => {
     s.links.deferredWriter(link)!.raw(new Uint8Array([1]));
     s.links.peerDown('a', 'reset', s.now);
     s.up('a');
-    s.links.flush();
+    s.links.frames.flush();
     const from = s.sent.length;
     s.links.writer(link)!.raw(new Uint8Array([2]));
-    s.links.flush();
+    s.links.frames.flush();
     assert.deepEqual(
       s.sent.slice(from).map(({ frame }) => [...frame.subarray(FRAME_HEADER_BYTES)]),
       [[2]],
@@ -310,7 +310,7 @@ describe('the buffer of a large frame', () => {
       const writer = fixture.links.writerTo('a')!;
       writer.raw(new Uint8Array(bytes));
       const { buffer } = writer.bytes;
-      fixture.links.flush();
+      fixture.links.frames.flush();
       return buffer;
     };
     const large = send(2 ** 21);
@@ -327,7 +327,7 @@ it('a frame ends beyond 1 MiB, but the rows of a transaction share one up to 48 
     fixture.sent.length = 0;
     fixture.links.writerTo('a')!.raw(new Uint8Array(mebibytes * 2 ** 20));
     fixture.links.writerTo('a', staysWithPrevious)!.u8(1);
-    fixture.links.flush();
+    fixture.links.frames.flush();
     return fixture.sent.length;
   };
   assert.deepEqual([framesFor(0.5, false), framesFor(1, false)], [1, 2]);
