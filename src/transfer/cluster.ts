@@ -13,7 +13,7 @@ import { type ClusterLayout, fetchLayout, type Member } from './cluster-layout.t
 import { TransferError } from './errors.ts';
 import { type Argument, ConnectionError, connectSocket, RespConnection } from './resp-connection.ts';
 
-export interface Cluster {
+export interface Cluster extends Disposable {
   readonly name: string;
   /** See `ClusterLayout.id`. */
   readonly id: string | undefined;
@@ -349,6 +349,10 @@ class ClusterConnections implements Cluster {
     this.#isClosed = true;
     for (const connection of this.#open) connection.close();
     this.#open.clear();
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
   }
 }
 

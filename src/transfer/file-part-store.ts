@@ -1,6 +1,6 @@
 /** Keeps a large collection in a temporary file while it is sorted and encoded, so that its size is not limited by memory. */
 
-import { closeSync, mkdtempSync, openSync, readSync, rmSync, writeSync } from 'node:fs';
+import { closeSync, mkdtempDisposableSync, openSync, readSync, writeSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CodedError } from '../base/errors.ts';
@@ -65,10 +65,6 @@ function failure(error: unknown): CodedError {
 
 /** The file has no name, so it disappears however the process ends. */
 export function openUnlinkedFile(): number {
-  const directory = mkdtempSync(join(tmpdir(), 'dure-'));
-  try {
-    return openSync(join(directory, 'parts'), 'w+', 0o600);
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
-  }
+  using directory = mkdtempDisposableSync(join(tmpdir(), 'dure-'));
+  return openSync(join(directory.path, 'parts'), 'w+', 0o600);
 }

@@ -119,7 +119,7 @@ export async function readLine(
 ): Promise<string> {
   const { promise, resolve, reject } = Promise.withResolvers<string>();
   let text = '';
-  const timer = setTimeout(() => reject(new Error(`no response for ${timeoutMs / 1000} s`)), timeoutMs);
+  using _timer = setTimeout(() => reject(new Error(`no response for ${timeoutMs / 1000} s`)), timeoutMs);
   socket.on('error', reject);
   socket.on('close', () => reject(new Error('the connection was closed')));
   socket.on('data', (chunk: Buffer) => {
@@ -128,9 +128,5 @@ export async function readLine(
     if (end >= 0) resolve(text.slice(0, end));
     else if (text.length > lineBytesMax) reject(new Error('its response is too long'));
   });
-  try {
-    return await promise;
-  } finally {
-    clearTimeout(timer);
-  }
+  return await promise;
 }

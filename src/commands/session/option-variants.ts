@@ -8,14 +8,8 @@ export type OptionVariant = (options: RequestOptions) => ReadOptions;
 /** Returns a function that adds `fields` to long-lived options. */
 export function variantWith(fields: ReadOptions): OptionVariant {
   const variants = new WeakMap<RequestOptions, ReadOptions>();
-  return (options) => {
-    let variant = variants.get(options);
-    if (variant === undefined) {
-      variant = { ...options, ...fields };
-      variants.set(options, variant);
-    }
-    return variant;
-  };
+  const create: OptionVariant = (options) => ({ ...options, ...fields });
+  return (options) => variants.getOrInsertComputed(options, create);
 }
 
 /** Returns the options for a read that needs no value of a chunked string. */

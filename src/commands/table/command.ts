@@ -25,6 +25,7 @@ import type { OutboxMessage } from '../execution/outbox.ts';
 import type { Statistics } from '../monitoring/statistics.ts';
 import type { ScriptsContext } from '../scripting/scripts-context.ts';
 import type { ServerContext } from '../server/server-context.ts';
+import { variantWith } from '../session/option-variants.ts';
 import {
   type Footprint,
   GROUP_NONE,
@@ -580,14 +581,5 @@ export function replying(replyOf: (call: Call) => RespValue): Handler {
 /** The handlers of a command family, by full name. */
 export type HandlerTable = Readonly<Record<string, Handler>>;
 
-const updateOptions: WeakMap<RequestOptions, RequestOptions> = new WeakMap();
-
 /** An update that is split by slot makes separate reads, and derives its writes from them. */
-function optionsOfUpdate(options: RequestOptions): RequestOptions {
-  let derived = updateOptions.get(options);
-  if (derived === undefined) {
-    derived = { ...options, needsReplica: true };
-    updateOptions.set(options, derived);
-  }
-  return derived;
-}
+const optionsOfUpdate = variantWith({ needsReplica: true });

@@ -54,29 +54,24 @@ const progress = new ProgressLine(process.stderr);
 export function runBackup(request: RepositoryRequest, options: BackupOptions): Promise<number> {
   return withStore(request, async (store) => {
     const startedAt = performance.now();
-    const cluster = await openSelectedCluster(options.seeds, 'backup');
-    try {
-      return await interruptible(async (signal) => {
-        const live = await LiveFeed.open(cluster).catch(feedFailure);
-        const feed = live instanceof LiveFeed ? new BackupFeed(store, live, { signal, warn }) : undefined;
-        const manifest = await backUp(cluster, store, feed, options, signal).finally(() => feed?.close());
-        const mark = isShrunk(manifest) ? ['SHRUNK'] : [];
-        await record(cluster, 'the backup', ['RECORD', manifest.time, store.location, manifest.id, ...mark]);
-        const outcome =
-          live instanceof TransferError ? live : await feed?.finish(manifest).catch(feedFailure);
-        const archived = outcome instanceof TransferError ? undefined : outcome;
-        if (outcome instanceof TransferError) warn(formatUnarchived(outcome.message));
-        if (archived !== undefined) await record(cluster, 'the archive', ['ARCHIVED', archived.until]);
-        const summary = { location: store.location, ...summaryOf(manifest), archived };
-        const lines = formatBackup(summary, performance.now() - startedAt);
-        print(request, summary, archived === undefined ? lines : [...lines, formatArchived(archived)]);
-        if (!isShrunk(manifest)) return outcome instanceof TransferError ? EXIT.failed : 0;
-        warn(formatShrunk(summary));
-        return EXIT.shrunk;
-      });
-    } finally {
-      cluster.close();
-    }
+    using cluster = await openSelectedCluster(options.seeds, 'backup');
+    return await interruptible(async (signal) => {
+      const live = await LiveFeed.open(cluster).catch(feedFailure);
+      const feed = live instanceof LiveFeed ? new BackupFeed(store, live, { signal, warn }) : undefined;
+      const manifest = await backUp(cluster, store, feed, options, signal).finally(() => feed?.close());
+      const mark = isShrunk(manifest) ? ['SHRUNK'] : [];
+      await record(cluster, 'the backup', ['RECORD', manifest.time, store.location, manifest.id, ...mark]);
+      const outcome = live instanceof TransferError ? live : await feed?.finish(manifest).catch(feedFailure);
+      const archived = outcome instanceof TransferError ? undefined : outcome;
+      if (outcome instanceof TransferError) warn(formatUnarchived(outcome.message));
+      if (archived !== undefined) await record(cluster, 'the archive', ['ARCHIVED', archived.until]);
+      const summary = { location: store.location, ...summaryOf(manifest), archived };
+      const lines = formatBackup(summary, performance.now() - startedAt);
+      print(request, summary, archived === undefined ? lines : [...lines, formatArchived(archived)]);
+      if (!isShrunk(manifest)) return outcome instanceof TransferError ? EXIT.failed : 0;
+      warn(formatShrunk(summary));
+      return EXIT.shrunk;
+    });
   });
 }
 
@@ -88,7 +83,7 @@ function feedFailure(error: unknown): TransferError {
 
 export function runArchive(request: RepositoryRequest, seeds: SeedOptions): Promise<number> {
   return withStore(request, async (store) => {
-    const cluster = await openSelectedCluster(seeds, 'backup');
+    using cluster = await openSelectedCluster(seeds, 'backup');
     const backupCommand = `"dure backup ${store.location}"`;
     const onProgress = ({ records, bytes }: ArchiveResult): void =>
       progress.show(`${plural(records, 'record')} archived, ${formatBytes(bytes)}`);
@@ -107,8 +102,6 @@ export function runArchive(request: RepositoryRequest, seeds: SeedOptions): Prom
       throw new TransferError(
         `${error.message}.\nNo later change is archived or can be restored until you make a backup, with ${backupCommand}.`,
       );
-    } finally {
-      cluster.close();
     }
   });
 }

@@ -41,7 +41,7 @@ const stopSignals = ['SIGINT', 'SIGTERM'] as const;
 /** @returns the exit code @throws TransferError */
 export async function runChangesFollow(options: FollowOptions): Promise<number> {
   exitOnBrokenPipe();
-  const cluster = await openSelectedCluster(options.seeds, 'changes follow');
+  using cluster = await openSelectedCluster(options.seeds, 'changes follow');
   const progress = new ProgressLine(process.stderr);
   const note = (message: string): void => {
     progress.clear();
@@ -81,7 +81,6 @@ export async function runChangesFollow(options: FollowOptions): Promise<number> 
   } finally {
     for (const signal of stopSignals) process.off(signal, onSignal);
     progress.clear();
-    cluster.close();
   }
 }
 

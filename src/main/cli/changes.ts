@@ -55,15 +55,11 @@ async function run(
   name: string,
   action: (cluster: Cluster) => Promise<readonly string[] | undefined>,
 ): Promise<number> {
-  const cluster = await openSelectedCluster(seeds, `changes ${name}`);
-  try {
-    const lines = await action(cluster);
-    if (lines === undefined) return EXIT.failed;
-    process.stdout.write(`${lines.join('\n')}\n`);
-    return 0;
-  } finally {
-    cluster.close();
-  }
+  using cluster = await openSelectedCluster(seeds, `changes ${name}`);
+  const lines = await action(cluster);
+  if (lines === undefined) return EXIT.failed;
+  process.stdout.write(`${lines.join('\n')}\n`);
+  return 0;
 }
 
 export function runChangesEnable({

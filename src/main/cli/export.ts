@@ -35,7 +35,7 @@ export async function runExport(options: ExportOptions): Promise<number> {
     stderr.write(`dure: ${message}\n`);
   };
   const output = openOutput(options, warn);
-  const cluster = await openSelectedCluster(options.seeds, 'export');
+  using cluster = await openSelectedCluster(options.seeds, 'export');
   // Removes the temporary file, and then lets the signal end the process.
   const onSignal = (signal: NodeJS.Signals): void => {
     output.discard();
@@ -77,7 +77,6 @@ export async function runExport(options: ExportOptions): Promise<number> {
     for (const signal of stopSignals) process.off(signal, onSignal);
     progress.clear();
     output.discard();
-    cluster.close();
   }
 }
 

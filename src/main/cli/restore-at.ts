@@ -38,29 +38,23 @@ export async function runRestoreAt(
 ): Promise<number> {
   const { selection } = request.options;
   assert(selection !== undefined, '--at conflicts with --no-keys');
-  const repository = await openRepository(request.location, request.store);
+  using repository = await openRepository(request.location, request.store);
   const { store } = repository;
-  let cluster: Cluster | undefined;
-  try {
-    // A wrong location or ID is reported before any node is contacted.
-    await selectBackupIds(store, request.id);
-    cluster = await openSelectedCluster(request.seeds, 'restore');
-    const live = await LiveFeed.open(cluster).catch(warnIfDenied);
-    const { id, point } = await chooseBackup(store, {
-      point: at,
-      id: request.id,
-      targetId: cluster.id,
-      live: live?.state,
-    });
-    const options = { ...request.options, selection };
-    const reporter = new Reporter(`--at ${pointText(point)} --backup ${id}`, options);
-    const sources = { store, live, warn: reporter.warn };
-    const pointRequest = { backup: await repository.backup(id), sources, point, options };
-    return await restore(cluster, pointRequest, reporter, { json: request.json, isConfirmedAlready });
-  } finally {
-    cluster?.close();
-    repository.close();
-  }
+  // A wrong location or ID is reported before any node is contacted.
+  await selectBackupIds(store, request.id);
+  using cluster = await openSelectedCluster(request.seeds, 'restore');
+  const live = await LiveFeed.open(cluster).catch(warnIfDenied);
+  const { id, point } = await chooseBackup(store, {
+    point: at,
+    id: request.id,
+    targetId: cluster.id,
+    live: live?.state,
+  });
+  const options = { ...request.options, selection };
+  const reporter = new Reporter(`--at ${pointText(point)} --backup ${id}`, options);
+  const sources = { store, live, warn: reporter.warn };
+  const pointRequest = { backup: await repository.backup(id), sources, point, options };
+  return await restore(cluster, pointRequest, reporter, { json: request.json, isConfirmedAlready });
 }
 
 function warnIfDenied(error: unknown): undefined {

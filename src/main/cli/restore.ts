@@ -24,24 +24,18 @@ export interface RestoreRequest {
 
 /** Returns the exit code. @throws TransferError */
 export async function runRestore(request: RestoreRequest): Promise<number> {
-  const repository = await openRepository(request.location, request.store);
-  let cluster: Cluster | undefined;
-  try {
-    // A wrong location or ID is reported before any node is contacted.
-    const opened = await openNamedOrLatest(repository, request);
-    cluster = await openSelectedCluster(request.seeds, 'restore');
-    const id = request.id ?? (await repository.latestBackupId(cluster.id));
-    const backup = id === opened.id ? opened : await repository.backup(id);
-    if (backup.changes !== undefined && request.options.selection !== undefined) {
-      process.stderr.write(
-        `dure: warning: this restores none of the writes since the backup. To include them, add --at latest or --at TIME; "dure backup list ${repository.location}" shows the times.\n`,
-      );
-    }
-    return await restore(cluster, backup, request);
-  } finally {
-    cluster?.close();
-    repository.close();
+  using repository = await openRepository(request.location, request.store);
+  // A wrong location or ID is reported before any node is contacted.
+  const opened = await openNamedOrLatest(repository, request);
+  using cluster = await openSelectedCluster(request.seeds, 'restore');
+  const id = request.id ?? (await repository.latestBackupId(cluster.id));
+  const backup = id === opened.id ? opened : await repository.backup(id);
+  if (backup.changes !== undefined && request.options.selection !== undefined) {
+    process.stderr.write(
+      `dure: warning: this restores none of the writes since the backup. To include them, add --at latest or --at TIME; "dure backup list ${repository.location}" shows the times.\n`,
+    );
   }
+  return await restore(cluster, backup, request);
 }
 
 /** The latest backup may be one of the half-restored cluster, so a resumed restore must not choose it among several. */

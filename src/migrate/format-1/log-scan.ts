@@ -128,17 +128,13 @@ export async function scanLogs(directory: string): Promise<string | undefined> {
   const chunk = new Uint8Array(chunkBytes);
   for (const name of names) {
     scanner.file(name);
-    const handle = await open(join(directory, name), 'r');
-    try {
-      for (let offset = 0; ; offset += chunkBytes) {
-        const { bytesRead } = await handle.read(chunk, 0, chunkBytes, offset);
-        for (let at = 0; at < bytesRead; at += blockBytes) {
-          scanner.block(chunk.subarray(at, Math.min(at + blockBytes, bytesRead)), offset + at);
-        }
-        if (bytesRead < chunkBytes) break;
+    await using handle = await open(join(directory, name), 'r');
+    for (let offset = 0; ; offset += chunkBytes) {
+      const { bytesRead } = await handle.read(chunk, 0, chunkBytes, offset);
+      for (let at = 0; at < bytesRead; at += blockBytes) {
+        scanner.block(chunk.subarray(at, Math.min(at + blockBytes, bytesRead)), offset + at);
       }
-    } finally {
-      await handle.close();
+      if (bytesRead < chunkBytes) break;
     }
   }
   return scanner.hole;

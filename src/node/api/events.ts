@@ -77,10 +77,7 @@ const classes: Map<string, number> = new Map();
 
 /** Returns the class of an event. */
 export function eventClassOf(name: string): number {
-  let found = classes.get(name);
-  if (found === undefined) {
-    found = names.find(([pattern]) => pattern.test(name))?.[1] ?? GENERIC;
-    classes.set(name, found);
-  }
-  return found;
+  return classes.getOrInsertComputed(name, findClass);
 }
+
+const findClass = (name: string): number => names.find(([pattern]) => pattern.test(name))?.[1] ?? GENERIC;

@@ -21,7 +21,7 @@ import {
 import { openStore } from './open-store.ts';
 import { DamagedObject, type ObjectStore, pathOf, type StoreOptions } from './store.ts';
 
-export interface Repository {
+export interface Repository extends Disposable {
   /** An absolute path or an `s3://` URL. */
   readonly location: string;
   readonly store: ObjectStore;
@@ -31,7 +31,6 @@ export interface Repository {
   latestBackupId(targetId: string | undefined): Promise<string>;
   /** Opens a backup; by default the latest. An unreadable manifest is an error, and is never skipped. */
   backup(id?: string): Promise<Backup>;
-  close(): void;
 }
 
 export interface Backup {
@@ -63,7 +62,7 @@ export async function openRepository(location: string, options: StoreOptions): P
     latestBackupId: async (targetId) =>
       latestBackupId(store, await selectBackupIds(store, undefined), targetId),
     backup: (id) => openBackup(store, id),
-    close: () => store.close(),
+    [Symbol.dispose]: () => store.close(),
   };
 }
 

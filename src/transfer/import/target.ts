@@ -17,6 +17,7 @@ import { TransferError } from '../errors.ts';
 import { problemOfKey, type SkippedKey } from '../load-limits.ts';
 import { Loader } from '../loader.ts';
 import { fieldOf, listOf, textOf } from '../replies.ts';
+import type { RespConnection } from '../resp-connection.ts';
 import { existenceOf, Session, type Side } from './session.ts';
 
 export const DATABASES: readonly number[] = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
@@ -48,21 +49,16 @@ export class Target implements Side {
   sessionOf(database: number, key: ByteString): Session {
     const { cluster } = this;
     const node = cluster.nodeOfSlot(slotOf(databasePrefix(database) + key));
-    let session = this.#sessions.get(node);
-    if (session === undefined) {
-      // Any node serves any key, and redirects only while it drains.
-      session = new Session(
-        'Dure',
-        async (attempt) => {
-          if (attempt === 0) return cluster.connect(node);
-          await cluster.refresh();
-          return cluster.connect(cluster.nodes[attempt % cluster.nodes.length]!);
-        },
-        ['MOVED', 'ASK', 'LOADING'],
-      );
-      this.#sessions.set(node, session);
-    }
-    return session;
+    // Any node serves any key, and redirects only while it drains.
+    const connect = async (attempt: number): Promise<RespConnection> => {
+      if (attempt === 0) return cluster.connect(node);
+      await cluster.refresh();
+      return cluster.connect(cluster.nodes[attempt % cluster.nodes.length]!);
+    };
+    return this.#sessions.getOrInsertComputed(
+      node,
+      () => new Session('Dure', connect, ['MOVED', 'ASK', 'LOADING']),
+    );
   }
 
   async count(database: number): Promise<number> {

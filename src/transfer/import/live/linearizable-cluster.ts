@@ -37,6 +37,7 @@ export function linearizableCluster(cluster: Cluster): Cluster {
     logInAs: (user, password) => cluster.logInAs(user, password),
     needsLogin: () => cluster.needsLogin(),
     close: () => cluster.close(),
+    [Symbol.dispose]: () => cluster.close(),
   };
 }
 
