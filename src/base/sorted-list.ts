@@ -190,3 +190,14 @@ export class SortedList<T> {
     for (const items of this.#blocks) yield* items;
   }
 }
+
+/** Returns how many items satisfy `isBefore`, which must be true for a prefix of them. */
+export function countBefore<T>(items: readonly T[], isBefore: (item: T) => boolean): number {
+  let low = 0;
+  for (let high = items.length; low < high;) {
+    const middle = (low + high) >>> 1;
+    if (isBefore(items[middle]!)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

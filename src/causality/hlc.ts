@@ -44,3 +44,8 @@ export class Hlc {
     }
   }
 }
+
+/** Orders clock readings, the earlier first. */
+export function compareReadings(a: HlcReading, b: HlcReading): number {
+  return a.time - b.time || a.logical - b.logical;
+}

@@ -84,11 +84,7 @@ export function mergeEntry(into: GossipEntry, from: GossipEntry): number {
   }
   if (from.counter > into.counter) {
     into.counter = from.counter;
-    into.epoch = from.epoch;
-    into.settledEpoch = from.settledEpoch;
-    into.rebuildingSince = from.rebuildingSince;
-    into.hintsClosedUpTo = from.hintsClosedUpTo;
-    into.hasRoom = from.hasRoom;
+    copyReportedState(into, from);
     return changed | CHANGED_COUNTER;
   }
   if (from.counter === into.counter) {
@@ -106,6 +102,10 @@ export function copyEntry(into: GossipEntry, from: GossipEntry): void {
   into.incarnation = from.incarnation;
   into.status = from.status;
   into.counter = from.counter;
+  copyReportedState(into, from);
+}
+
+export function copyReportedState(into: GossipEntry, from: ReportedState): void {
   into.epoch = from.epoch;
   into.settledEpoch = from.settledEpoch;
   into.rebuildingSince = from.rebuildingSince;

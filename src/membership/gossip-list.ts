@@ -23,6 +23,7 @@ import {
   CHANGED_NOTHING,
   CHANGED_STATUS,
   copyEntry,
+  copyReportedState,
   GossipEntry,
   type GossipStatus,
   mergeEntry,
@@ -128,13 +129,8 @@ export class GossipList {
 
   /** Increments this node's counter and sets its reported state. Called each round and on every change. */
   advanceOwn(state: ReportedState): void {
-    const own = this.own;
-    own.counter++;
-    own.epoch = state.epoch;
-    own.settledEpoch = state.settledEpoch;
-    own.rebuildingSince = state.rebuildingSince;
-    own.hintsClosedUpTo = state.hintsClosedUpTo;
-    own.hasRoom = state.hasRoom;
+    this.own.counter++;
+    copyReportedState(this.own, state);
   }
 
   /** Marks this node as having left. */

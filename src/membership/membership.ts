@@ -56,7 +56,7 @@ export interface MembershipOptions {
 }
 
 /** This node's view of a member. */
-export interface PeerView {
+export interface PeerView extends ReportedState {
   readonly status: (typeof STATUS_NAMES)[number];
   readonly incarnation: number;
   readonly phi: number;
@@ -64,11 +64,6 @@ export interface PeerView {
   readonly avoided: boolean;
   /** The member through which it was last heard, if it does not reply directly. */
   readonly seenThrough: string | undefined;
-  readonly epoch: number;
-  readonly settledEpoch: number;
-  readonly rebuildingSince: number;
-  readonly hintsClosedUpTo: number;
-  readonly hasRoom: boolean;
 }
 
 const gossipLimits: GossipLimits = { entriesMax: ENTRIES_MAX, entriesUsual: ENTRIES_USUAL };

@@ -15,7 +15,7 @@
 
 import { ByteReader, type ByteString, ByteWriter, byteString, bytesOf } from '../base/bytes.ts';
 import { decimalSum, isDecimal } from '../base/decimal.ts';
-import type { HlcReading } from '../causality/hlc.ts';
+import { compareReadings, type HlcReading } from '../causality/hlc.ts';
 import { scoreOfValue, valueOfScore } from './entry-index.ts';
 import { encodedRegisters, isDense, isHyperLogLog, mergeInto, REGISTER_COUNT } from './hyperloglog.ts';
 import { KIND_SORTED_SET } from './names.ts';
@@ -55,10 +55,6 @@ const never: HlcReading = { time: 0, logical: 0 };
 /** Longer text is no number for any command. */
 const numberBytesMax = 5120;
 const writer = new ByteWriter();
-
-function compareReadings(a: HlcReading, b: HlcReading): number {
-  return a.time - b.time || a.logical - b.logical;
-}
 
 function readReading(reader: ByteReader): HlcReading {
   return { time: reader.u48(), logical: reader.u16() };

@@ -31,7 +31,8 @@ function hasValueAt(row: Row, at: number): boolean {
   return at + NAMED_VALUE.name < row.length;
 }
 
-function endOfName(row: Row, at: number): number {
+/** Returns the end of the name of the named value that starts at `at`. */
+export function endOfName(row: Row, at: number): number {
   return at + NAMED_VALUE.name + readU16(row, at + NAMED_VALUE.nameLength);
 }
 

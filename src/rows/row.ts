@@ -20,6 +20,7 @@
 import { readU32, readU48, writeU32, writeU48 } from '../base/bytes.ts';
 import { crc32Of, crc32Text } from '../base/crc32.ts';
 import { copyBytes, Slab } from '../base/slab.ts';
+import type { WriteEvent } from '../causality/version-set.ts';
 import type { RowKey } from './key.ts';
 
 /** An encoded row. Immutable. */
@@ -66,12 +67,7 @@ export const BODY_TOMBSTONE: RowBody = { kind: KIND_TOMBSTONE, value: new Uint8A
 export const BODY_DELETE_UNSEEN: RowBody = { ...BODY_TOMBSTONE };
 
 /** The decoded fields of a timestamp. */
-export interface TimestampParts {
-  readonly time: number;
-  readonly logical: number;
-  readonly actor: number;
-  readonly counter: number;
-}
+export type TimestampParts = WriteEvent;
 
 const slab = new Slab();
 const scratchBytes = 65_536;

@@ -41,7 +41,6 @@ import {
 } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { murmur3Triple } from '../base/murmur3.ts';
-import type { HlcReading } from '../causality/hlc.ts';
 import type { Register, Sibling, VersionSet, WriteEvent } from '../causality/version-set.ts';
 import { compareEvents, compareSiblings, emptySet, withoutDead } from '../causality/version-set.ts';
 import { type CounterWrite, hasBaseFrom, joinCounters } from './counter.ts';
@@ -59,6 +58,7 @@ import {
   LIFETIME_NONE,
   type Lifetime,
 } from './names.ts';
+import type { NamedValue } from './part.ts';
 import type { Row, RowBody, Timestamp } from './row.ts';
 import {
   encodeRow,
@@ -78,14 +78,8 @@ import {
 import { ALL_VISIBLE, type Visibility } from './visibility.ts';
 
 /** A sibling's value, with the fields of a `RowBody`. */
-export interface SiblingValue {
+export interface SiblingValue extends NamedValue {
   readonly kind: number;
-  readonly value: Uint8Array;
-  readonly expireAt: number;
-  /** See `NamedValue.origin`. */
-  readonly origin?: HlcReading | undefined;
-  /** See `NamedValue.counter`. */
-  readonly counter?: Uint8Array | undefined;
 }
 
 export type RowVersions = VersionSet<SiblingValue>;

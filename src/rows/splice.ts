@@ -17,6 +17,7 @@ import { type EncodedValues, hasOrigin } from './encoded-values.ts';
 import type { RowKey } from './key.ts';
 import { isMarkerName } from './names.ts';
 import { ROW_HEADER_BYTES, type Row } from './row.ts';
+import { endOfName } from './row-summary.ts';
 import {
   ACTOR_INDEX_MASK,
   expiryOfValue,
@@ -130,10 +131,6 @@ function lastExpiry({ lifetime }: EncodedValues, { bytes, length }: ByteWriter, 
     last = Math.max(last, expireAt);
   }
   return last;
-}
-
-function endOfName(bytes: Uint8Array, start: number): number {
-  return start + NAMED_VALUE.name + readU16(bytes, start + NAMED_VALUE.nameLength);
 }
 
 function endOfValue(bytes: Uint8Array, start: number): number {

@@ -18,19 +18,16 @@
  * epochs are in use. See docs/internals/topology.md for the safety argument.
  */
 
+import type { NodeAddress } from '../base/address.ts';
 import { assert } from '../base/assert.ts';
 import { onePerMachine } from '../ring/machines.ts';
 import type { Site } from '../ring/sites.ts';
 import type { RingMember, Table } from '../ring/table.ts';
 
 /** A member of the cluster. `host` is what clients and peers dial. */
-export interface TopologyMember extends RingMember {
-  readonly host: string;
+export interface TopologyMember extends RingMember, NodeAddress {
   /** It leads to this member alone, also on a machine with several processes. */
   readonly respPort: number;
-  readonly peerPort: number;
-  /** 0 for none. */
-  readonly httpPort: number;
 }
 
 export type TopologyPhase = 'steady' | 'enrol' | 'copy' | 'switch';

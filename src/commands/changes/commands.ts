@@ -15,7 +15,7 @@ const errorCursor = errorReply(
 );
 const errorAllAndPrefix = errorReply('ERR ALL and PREFIX exclude each other; nothing was changed');
 
-function replyWhenDone(call: Call): FeedChangeDone {
+export function replyWhenDone(call: Call): FeedChangeDone {
   return (error) => {
     if (error === undefined) call.reply(OK);
     else call.fail(error);

@@ -1,7 +1,6 @@
 /** DURE.BACKUP and LASTSAVE: the record of the last good backup, which `dure backup` leaves for monitoring, and what it needs to know of the change feed. */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
-import type { PolicyDone } from '../../node/api/api.ts';
 import {
   BACKUP_AHEAD_MS_MAX,
   lastBackupOf,
@@ -9,9 +8,10 @@ import {
   recordBackup,
 } from '../../node/api/last-backup.ts';
 import { isLinearizablePolicy } from '../../policy/policy.ts';
-import { ErrorReply, mapReply, OK } from '../../resp/value.ts';
+import { ErrorReply, mapReply } from '../../resp/value.ts';
 import { positionText } from '../../rows/feed-position.ts';
 import { clampedIntegerOf, isWord, refuse, syntaxError } from '../arguments.ts';
+import { replyWhenDone } from '../changes/commands.ts';
 import { seesWholeFeed } from '../changes/visible-feed.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
@@ -41,13 +41,6 @@ const errorClock = new ErrorReply(
 function timeOf({ node, args }: Call): number {
   const time = clampedIntegerOf(args[2]!);
   return time <= 0 || time > node.wall() + BACKUP_AHEAD_MS_MAX ? refuse(errorTime) : time;
-}
-
-function replyWhenDone(call: Call): PolicyDone {
-  return (error) => {
-    if (error === undefined) call.reply(OK);
-    else call.fail(error);
-  };
 }
 
 function record(call: Call): void {

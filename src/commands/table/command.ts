@@ -16,15 +16,11 @@ import { EVENTS_NEW } from '../../node/api/events.ts';
 import { decoded, inProtocol } from '../../resp/long-reply.ts';
 import { EncodedReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
-import type { UserRegistry } from '../acl/user-registry.ts';
 import type { BlockedClients } from '../blocking/blocked-clients.ts';
 import { runsInOwnSite } from '../cluster/own-site.ts';
-import type { SentinelMasters } from '../cluster/sentinel-masters.ts';
 import { CommandError, internalErrorReply, replyOfError, replyOfThrown } from '../error-replies.ts';
 import type { OutboxMessage } from '../execution/outbox.ts';
-import type { Statistics } from '../monitoring/statistics.ts';
-import type { ScriptsContext } from '../scripting/scripts-context.ts';
-import type { ServerContext } from '../server/server-context.ts';
+import type { ScriptsContext, ServerState } from '../scripting/scripts-context.ts';
 import { variantWith } from '../session/option-variants.ts';
 import {
   type Footprint,
@@ -154,14 +150,9 @@ export interface AuditLog {
 }
 
 /** The services available to every call. */
-export interface CommandContext {
-  readonly node: NodeApi;
-  readonly server: ServerContext;
+export interface CommandContext extends ServerState {
   readonly table: CommandLookup;
-  readonly statistics: Statistics;
   readonly scripts: ScriptsContext;
-  readonly users: UserRegistry;
-  readonly masters: SentinelMasters;
   /** Omitted inside a transaction or script, whose originating command is logged instead. */
   readonly audit?: AuditLog;
   /** Set inside a transaction or script: buffers published messages until the writes are acknowledged. */

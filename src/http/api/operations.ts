@@ -12,7 +12,7 @@ import type { CodedError } from '../../base/errors.ts';
 import type { WriteCondition } from '../../commands/execution/write-if.ts';
 import type { RequestOptions, Versions } from '../../node/api/api.ts';
 import { ConnectionOrder } from '../../node/api/connection-order.ts';
-import type { Policy } from '../../policy/policy.ts';
+import { isSiblingsPolicy, type Policy } from '../../policy/policy.ts';
 import { decodeContext } from '../../rows/causal-context.ts';
 import { rowKeyOf } from '../../rows/key.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
@@ -68,17 +68,13 @@ function requested<T>(start: (done: (error?: CodedError, result?: T) => void) =>
   return promised((done) => start((error, result) => done(error && toHttpError(error), result)));
 }
 
-function isSiblings({ policy }: ResolvedRequestOptions): boolean {
-  return policy.conflicts === 'siblings';
-}
-
 /**
  * Returns true if the write can safely be applied twice. A repeated conditional write would fail on its own
  * first attempt, and under `siblings` it would add a second sibling. Any write could overwrite a later one of another client,
  * which only a sloppy quorum permits.
  */
 export function isIdempotent(condition: Precondition, options: ResolvedRequestOptions): boolean {
-  return condition.kind === 'any' && !isSiblings(options) && !options.policy.strict;
+  return condition.kind === 'any' && !isSiblingsPolicy(options.policy) && !options.policy.strict;
 }
 
 const failures = {
@@ -119,7 +115,7 @@ export async function contextOf(
   const [first, ...others] = alive ? contexts.filter((each) => belongsToKey(key, each)) : contexts;
   if (first === undefined) throw notWritten('precondition-failed', NO_USABLE_ETAG);
   if (others.length === 0) return first;
-  if (isSiblings(options)) {
+  if (isSiblingsPolicy(options.policy)) {
     const detail =
       'under a siblings policy If-Match is the causal context of the write: expected one ETag, not several';
     throw notWritten('invalid', detail);
@@ -153,7 +149,7 @@ async function writeConditionally(
   let required: WriteCondition;
   if (condition.kind === 'seen') {
     const context = await contextOf(node, key, condition, options);
-    if (isSiblings(options)) return write(node, key, body, { ...options, context });
+    if (isSiblingsPolicy(options.policy)) return write(node, key, body, { ...options, context });
     required = { context, isAlive: condition.alive };
   } else required = condition.kind;
   if (!(await writeIf(node, key, body, required, options))) throw preconditionFailed(condition.kind);
@@ -183,7 +179,7 @@ export async function putKeepingExpiry(
   condition: Precondition,
   options: ResolvedRequestOptions,
 ): Promise<void> {
-  if (isSiblings(options)) {
+  if (isSiblingsPolicy(options.policy)) {
     const [newest] = (await readVersions(node, key, options)).versions;
     if (newest === undefined) throw preconditionFailed('present');
     const policy = { ...options.policy, ttlMs: 0 };
@@ -212,7 +208,7 @@ export async function deleteKey(
       'a delete cannot require that the key does not exist; nothing was done',
       'fail',
     );
-  if (condition.kind === 'any' && isSiblings(options))
+  if (condition.kind === 'any' && isSiblingsPolicy(options.policy))
     await writeIf(node, key, BODY_TOMBSTONE, 'any', options);
   else await writeUnder(node, key, BODY_TOMBSTONE, condition, options);
 }

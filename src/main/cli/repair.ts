@@ -15,6 +15,7 @@ import {
 } from '../../http/client/http-call.ts';
 import type { NodeReport } from '../../http/client/status-fetch.ts';
 import type { RepairLine } from '../../http/repair.ts';
+import type { RepairProgress } from '../../node/api/repair.ts';
 import { EXIT } from '../exit-codes.ts';
 import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
 import { fail, type Output } from './output.ts';
@@ -26,14 +27,9 @@ export interface RepairOptions extends SeedOptions {
 }
 
 /** Progress summed over all nodes. */
-export interface RepairSum {
-  readonly pairs: number;
-  readonly equal: number;
-  readonly failed: number;
-  readonly rowsDiffering: number;
+export interface RepairSum
+  extends Pick<RepairProgress, 'pairs' | 'equal' | 'failed' | 'rowsDiffering' | 'bytes' | 'rowBytes'> {
   readonly rowsExchanged: number;
-  readonly bytes: number;
-  readonly rowBytes: number;
   readonly elapsedMs: number;
 }
 

@@ -7,7 +7,7 @@ import { reportTimeoutMs } from '../../http/reports/limits.ts';
 import type { ReportQuery, TopResponse, UsageResponse } from '../../http/reports/schemas.ts';
 import { EXIT } from '../exit-codes.ts';
 import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
-import { CLEAR_SCREEN, type Output } from './output.ts';
+import { CLEAR_SCREEN } from './output.ts';
 import { ProgressLine } from './progress-line.ts';
 import { missingLines, renderTop, renderUsage } from './report-view.ts';
 
@@ -22,12 +22,8 @@ export interface ReportOptions extends SeedOptions {
 type Report = TopResponse | UsageResponse;
 
 /** Returns the exit code: 0 if the report covers the whole cluster. */
-export async function runReport(
-  kind: ReportKind,
-  options: ReportOptions,
-  out: Output = process.stdout,
-  stderr: Output = process.stderr,
-): Promise<number> {
+export async function runReport(kind: ReportKind, options: ReportOptions): Promise<number> {
+  const { stdout: out, stderr } = process;
   const progress = new ProgressLine(stderr);
   for (let isFirst = true; ; isFirst = false) {
     const found = await discoverNodes(options, kind, stderr);

@@ -1,6 +1,7 @@
 /** A node supervised by `dure dev`, and its current or most recent process. */
 
 import type { ChildProcess } from 'node:child_process';
+import { formatAddress } from '../../base/address.ts';
 import type { ClusterNode } from './files.ts';
 import type { NodeSpec } from './node-specs.ts';
 
@@ -80,4 +81,8 @@ export class ManagedChild implements Child {
     this.#settled.resolve();
     this.#ended.resolve();
   }
+}
+
+export function addressOf({ spec }: Child): string {
+  return formatAddress(spec.member.host, spec.member.httpPort);
 }

@@ -4,7 +4,6 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { formatAddress } from '../../base/address.ts';
 import type { TopologyResponse } from '../../http/api/topology-json.ts';
 import { callNode } from '../../http/client/api-call.ts';
 import type { Login } from '../../http/client/http-call.ts';
@@ -15,6 +14,7 @@ import {
 } from '../../http/client/topology-fetch.ts';
 import { changeLine, formatOutcome, membersTable, waitAdvice } from '../cli/node-view.ts';
 import type { Output } from '../cli/output.ts';
+import { addressOf } from './child-process.ts';
 import type { Child, Supervisor } from './supervisor.ts';
 
 const pollIntervalMs = 250;
@@ -171,10 +171,6 @@ export class Resize {
 function advice(answer: TopologyResponse, answers: readonly TopologyResponse[]): string {
   const text = waitAdvice(rebalanceProgressOf(answers), answer);
   return text === '' ? '' : `\n${text}`;
-}
-
-function addressOf({ spec }: Child): string {
-  return formatAddress(spec.member.host, spec.member.httpPort);
 }
 
 function indented(text: string): string {

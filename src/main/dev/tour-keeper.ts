@@ -7,13 +7,12 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { formatAddress } from '../../base/address.ts';
 import type { TopologyResponse } from '../../http/api/topology-json.ts';
 import type { CallTls } from '../../http/client/call-tls.ts';
 import { httpCall, readBodyText } from '../../http/client/http-call.ts';
 import { fetchTopology } from '../../http/client/topology-fetch.ts';
 import type { DevState, FaultAction } from '../../http/page/fault-injection.ts';
-import type { Child } from './child-process.ts';
+import { addressOf, type Child } from './child-process.ts';
 import type { FaultRequest, ParentMessage, TourRequest } from './fault-injection.ts';
 
 export interface TourKeeperOptions {
@@ -187,8 +186,4 @@ export class TourKeeper {
       return true;
     }
   }
-}
-
-function addressOf({ spec }: Child): string {
-  return formatAddress(spec.member.host, spec.member.httpPort);
 }

@@ -54,11 +54,6 @@ function readMark(encoded: Uint8Array): HlcReading {
   return { time: readU48(encoded, 0), logical: (encoded[6]! << 8) | encoded[7]! };
 }
 
-/** Compares two HLC readings. Returns a negative number if `a` is earlier. */
-export function compareMarks(a: HlcReading, b: HlcReading): number {
-  return a.time - b.time || a.logical - b.logical;
-}
-
 /** The stored clock record. `damaged` means that it exists but fails its checksum. */
 interface StoredClock {
   readonly mark: HlcReading;

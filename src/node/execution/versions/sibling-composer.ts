@@ -26,7 +26,6 @@ import {
   withoutDead,
   writeInto,
 } from '../../../causality/version-set.ts';
-import type { Log } from '../../../ports/log.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Replica } from '../../../replica/replica.ts';
@@ -36,26 +35,17 @@ import type { RowKey } from '../../../rows/key.ts';
 import type { Row, RowBody, Timestamp, TimestampParts } from '../../../rows/row.ts';
 import { compareRowTimestamps, KIND_TOMBSTONE, rowTimestamp } from '../../../rows/row.ts';
 import { type RowVersions, rowOfVersions, siblingsBytesMax, versionsOfRow } from '../../../rows/siblings.ts';
-import type { NodeCounters } from '../../api/counters.ts';
-import type { NodeLimits } from '../../api/options.ts';
 import type { SiblingsStatus } from '../../api/status.ts';
 import { drawActor, type Identity } from '../../cluster/identity/identity.ts';
+import type { NodeContext } from '../../runtime/context.ts';
 import type { Hints } from '../hints.ts';
 import { SiblingMonitor, type SiblingsWritten } from './sibling-monitor.ts';
 
 /** The parts of the node that the composer uses. */
-export interface ComposerContext {
-  readonly self: NodeId;
-  readonly limits: NodeLimits;
-  readonly log: Log;
+export interface ComposerContext extends NodeContext {
   readonly replica: Replica;
   readonly hints: Hints;
   readonly identity: Identity;
-  readonly counters: NodeCounters;
-  /** Monotonic milliseconds. */
-  now(): number;
-  /** Wall-clock milliseconds. */
-  wall(): number;
 }
 
 /** A batch's change of a collection, and the state on which it was based. */

@@ -6,10 +6,9 @@
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { HlcReading } from '../../../causality/hlc.ts';
+import { compareReadings, type HlcReading } from '../../../causality/hlc.ts';
 import type { FeedPosition } from '../../../rows/feed-position.ts';
 import type { Row } from '../../../rows/row.ts';
-import { compareMarks } from '../../cluster/identity/identity.ts';
 import { clockSkewError, observeTime } from '../../cluster/identity/timestamps.ts';
 import type { Condition } from '../../execution/batches/job.ts';
 import type { Control } from '../environment.ts';
@@ -41,7 +40,7 @@ export function* answerChanges(
     state.epoch !== request.epoch ||
     (state.feedGeneration >= request.generation && state.awaited.length === 0);
   const slots = ownSlots(draft, request);
-  if (compareMarks(request.atLeast, state.time) > 0) {
+  if (compareReadings(request.atLeast, state.time) > 0) {
     if (!observeTime(context, request.atLeast)) throw clockSkewError(context, 'read');
     state.advanceTo(request.atLeast);
   }

@@ -9,12 +9,11 @@
 import { assert } from '../../../base/assert.ts';
 import { BYTES_EMPTY, ByteReader, bytesOf } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import type { HlcReading } from '../../../causality/hlc.ts';
+import { compareReadings, type HlcReading } from '../../../causality/hlc.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type FlushMark, flushMark } from '../../../replica/flush-marks.ts';
 import { encodeTimestamp } from '../../../rows/row.ts';
 import type { UpdateReply } from '../../api/api.ts';
-import { compareMarks } from '../../cluster/identity/identity.ts';
 import { nextTimestamp, observeTime, observeTimestamp } from '../../cluster/identity/timestamps.ts';
 import type { Condition } from '../../execution/batches/job.ts';
 import type { ReturnReason } from '../../execution/remote/returned-request.ts';
@@ -150,7 +149,7 @@ export function* runControl(
       if (control.mark === undefined) return 0;
       const time = logFlush(leader, flushMark(bytesOf(control.mark), control.database));
       // The flush is ordered only if the pause has lasted until now, and the mark is above all that the group wrote before.
-      return Number(pause !== undefined && compareMarks(time, pause.time) > 0);
+      return Number(pause !== undefined && compareReadings(time, pause.time) > 0);
     }
     case 'flush': {
       observeTimestamp(context, bytesOf(control.above));

@@ -8,12 +8,12 @@
 import { assert } from '../../../base/assert.ts';
 import { Fifo } from '../../../base/fifo.ts';
 import { YOUNG_COPY_EVERY_MS, youngCopy } from '../../../base/young-map.ts';
+import { compareReadings } from '../../../causality/hlc.ts';
 import type { Ballot } from '../../../log/messages.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { UpdateReply } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
 import { ARGUMENT_BYTES, MANY_ARGUMENTS } from '../../api/request-cost.ts';
-import { compareMarks } from '../../cluster/identity/identity.ts';
 import { clockSkewError, observeTime } from '../../cluster/identity/timestamps.ts';
 import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import type { Environment, Scheduled } from '../environment.ts';
@@ -275,7 +275,7 @@ export class Stream<Request extends StreamRequest = StreamRequest> implements Sc
         request.attempts--;
         request.moveTo('unsent');
         this.#includesSources ||= result.status === 'script-unknown';
-      } else if (request.operation.kind === 'control' && compareMarks(time, context.identity.hlc) > 0) {
+      } else if (request.operation.kind === 'control' && compareReadings(time, context.identity.hlc) > 0) {
         // The log's time is so far ahead of this node's clock that the node has refused to adopt it. If the node went on to take
         // over or borrow a partition, its writes would get earlier timestamps than the rows that they replace, and be lost.
         result = { ...result, status: 'failed', value: valueOfError(clockSkewError(context, 'done')) };

@@ -36,13 +36,13 @@
 import { assert } from '../../../base/assert.ts';
 import type { ByteReader, ByteString } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
+import { compareReadings } from '../../../causality/hlc.ts';
 import { readMessage, writeMessage } from '../../../log/codec.ts';
 import { Entries } from '../../../log/entries.ts';
 import type { Append, DiskState, Member, Message, Position } from '../../../log/messages.ts';
 import { POSITION_NONE } from '../../../log/messages.ts';
 import { type LogHost, ReplicatedLog } from '../../../log/replicated-log.ts';
 import { READY_FULL } from '../../../replica/partition-readiness.ts';
-import { compareMarks } from '../../cluster/identity/identity.ts';
 import { observeTime } from '../../cluster/identity/timestamps.ts';
 import type { Link } from '../../cluster/peers/link.ts';
 import { isAccepted } from '../../cluster/policies/accepted-losses.ts';
@@ -461,7 +461,7 @@ export class GroupReplica implements LogHost<GroupEntry>, LogWriterHost {
   #observe({ entries, checkpoint }: Append<GroupEntry>): boolean {
     if (entries.length === 0 && checkpoint === undefined) return true;
     let time = checkpoint === undefined ? TIME_NONE : decodeCheckpoint(checkpoint).content.time;
-    for (const { content } of entries) if (compareMarks(content.time, time) > 0) time = content.time;
+    for (const { content } of entries) if (compareReadings(content.time, time) > 0) time = content.time;
     this.#rejectsTime = !observeTime(this.#context, time);
     return !this.#rejectsTime;
   }

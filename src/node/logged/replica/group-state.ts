@@ -4,9 +4,8 @@
  */
 
 import { assert } from '../../../base/assert.ts';
-import type { HlcReading } from '../../../causality/hlc.ts';
+import { compareReadings, type HlcReading } from '../../../causality/hlc.ts';
 import { FlushMarks } from '../../../replica/flush-marks.ts';
-import { compareMarks } from '../../cluster/identity/identity.ts';
 import type { ExecutionLane } from '../../execution/dependencies.ts';
 import type { GroupsContext } from '../context.ts';
 import type { Group, GroupLayout } from '../layout.ts';
@@ -69,7 +68,7 @@ export class GroupState {
   }
 
   advanceTo(time: HlcReading): void {
-    if (compareMarks(time, this.time) > 0) this.time = time;
+    if (compareReadings(time, this.time) > 0) this.time = time;
   }
 
   change(change: Change): void {

@@ -8,12 +8,12 @@ import { ByteReader, type ByteString, ByteWriter } from '../../../base/bytes.ts'
 import { verifiedBody, withChecksum } from '../../../base/checksummed-record.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { formatDuration } from '../../../base/format.ts';
+import { compareReadings } from '../../../causality/hlc.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import { type DiskRecord, readDiskRecord, writeDiskRecord } from '../../../wire/disk-record-messages.ts';
-import { compareMarks } from '../../cluster/identity/identity.ts';
 
 export const expectedRecordsKey: ByteString = `${META_PREFIX}baselines`;
 
@@ -81,11 +81,11 @@ export function describeLoss(peer: NodeId, record: DiskRecord, expected: DiskRec
   if (isOldImage(record, expected)) return describeLag(peer, record, expected);
   if (record.generation < expected.generation && !hasNoActor) return undefined;
   if (hasNoActor) {
-    if (compareMarks(record, expected) <= 0) return undefined;
+    if (compareReadings(record, expected) <= 0) return undefined;
   } else if (record.generation > expected.generation || record.actor !== expected.actor) {
     return `${peer} has recorded a later start of this node than the disk has: the disk is an older copy, or a different disk`;
   }
-  const isBehind = record.reserved > expected.reserved || compareMarks(record, expected) > 0;
+  const isBehind = record.reserved > expected.reserved || compareReadings(record, expected) > 0;
   return isBehind ? describeLag(peer, record, expected) : undefined;
 }
 

@@ -10,11 +10,11 @@
  * stored for each member until that member answers.
  */
 
+import { compareReadings } from '../../../causality/hlc.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Replica } from '../../../replica/replica.ts';
 import type { DiskRecord } from '../../../wire/disk-record-messages.ts';
-import { compareMarks } from '../../cluster/identity/identity.ts';
 import type { Link } from '../../cluster/peers/links.ts';
 import { encodeExpected, expectedRecordsKey, readExpected } from './expected-records.ts';
 
@@ -63,7 +63,7 @@ export class PeerAnswer {
     return (
       reported.generation !== record.generation ||
       reported.reserved !== record.reserved ||
-      compareMarks(reported, record) !== 0
+      compareReadings(reported, record) !== 0
     );
   }
 }

@@ -1,7 +1,7 @@
 /** Asks the leaders of all groups for their part of the change feed, and merges their answers. */
 
 import { CodedError } from '../../../base/errors.ts';
-import type { HlcReading } from '../../../causality/hlc.ts';
+import { compareReadings, type HlcReading } from '../../../causality/hlc.ts';
 import {
   compareFeedPositions,
   type FeedPosition,
@@ -18,7 +18,6 @@ import {
 } from '../../../rows/feed-rows.ts';
 import { compareRowTimestamps, type Row } from '../../../rows/row.ts';
 import { CursorExpired, type FeedPage, type FeedRecord } from '../../api/changes.ts';
-import { compareMarks } from '../../cluster/identity/identity.ts';
 import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import { decodeGroupChanges, type GroupChanges } from '../../logged/feed/feed-control.ts';
 import { feedSlotsOf } from '../../logged/feed/feed-slots.ts';
@@ -105,7 +104,7 @@ function latestOf(answers: readonly GroupChanges[]): HlcReading {
 }
 
 function laterReading(a: HlcReading, b: HlcReading): HlcReading {
-  return compareMarks(a, b) < 0 ? b : a;
+  return compareReadings(a, b) < 0 ? b : a;
 }
 
 /**
@@ -120,7 +119,7 @@ export function findEnd(context: ChangesContext, done: Done<FeedPosition>, isNew
     const time = Math.max(latestOf(answers).time + 1, Math.floor(timestampNow(context)) - 1);
     const latest = isNew ? { time, logical: 0 } : latestOf(answers);
     const end = positionAt(latest);
-    if (answers.every(({ resolved }) => compareMarks(resolved, latest) === 0)) done(end);
+    if (answers.every(({ resolved }) => compareReadings(resolved, latest) === 0)) done(end);
     else
       new Round(context, latest).askAll(undefined, (raised) =>
         done(raised instanceof CodedError ? raised : end),

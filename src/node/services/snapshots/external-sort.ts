@@ -8,7 +8,7 @@
  */
 
 import { ByteReader, type ByteString, ByteWriter } from '../../../base/bytes.ts';
-import { SortedList } from '../../../base/sorted-list.ts';
+import { countBefore, SortedList } from '../../../base/sorted-list.ts';
 
 /** Holds the temporary data of one collection. */
 export interface PartStore {
@@ -87,17 +87,6 @@ function* recordsOfRun(store: PartStore, handles: readonly number[]): Generator<
     store.release(handle);
     while (reader.remaining > 0) yield { name: reader.text(), bytes: reader.blob() };
   }
-}
-
-/** Returns how many items satisfy `isBefore`, which must be true for a prefix of them. */
-function countBefore<T>(items: readonly T[], isBefore: (item: T) => boolean): number {
-  let low = 0;
-  for (let high = items.length; low < high;) {
-    const middle = (low + high) >>> 1;
-    if (isBefore(items[middle]!)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 /** A block's names, and the offsets of their records' lengths. */

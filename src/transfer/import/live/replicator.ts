@@ -6,31 +6,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RdbParser } from '../../../rdb/file-parser.ts';
 import { RdbError } from '../../../rdb/rdb.ts';
-import type { Cluster } from '../../cluster.ts';
 import { TransferError } from '../../errors.ts';
 import type { Endpoint } from '../../resp-connection.ts';
-import type { DatabaseKey } from '../database-key.ts';
-import type { DroppedState } from '../findings.ts';
 import { addressOf, type ReplicationPosition } from '../replication-link.ts';
-import type { KeyCopier } from './key-copier.ts';
 import { PipelineSender } from './pipeline-sender.ts';
 import { Replica, type Synchronization, SynchronizationLost } from './replica.ts';
 import { SourceClient } from './source-client.ts';
-import { type ApplierContext, StreamApplier } from './stream-applier.ts';
+import { type ApplierContext, type ApplierOptions, StreamApplier } from './stream-applier.ts';
 import { UnknownWrites } from './unknown-writes.ts';
 
-export interface ReplicatorOptions {
+export interface ReplicatorOptions extends ApplierOptions {
   readonly source: Endpoint;
-  readonly cluster: Cluster;
-  readonly keys: KeyCopier;
-  /** Makes Dure's function libraries those that the source has now. */
-  copyLibraries(): Promise<void>;
   warn(message: string): void;
-  onDropped(state: DroppedState): void;
-  /** Returns true for a key that Dure could not hold. Replaying a write would create a part of its value. */
-  isLeftOut(key: DatabaseKey): boolean;
-  /** Sees each key that the stream writes. @throws TransferError to end the import */
-  checkWrite(key: DatabaseKey): void;
   /**
    * Loads an RDB, and settles only when none of its writes is in flight. `chunks` throws if the link breaks; the
    * call is then repeated with a new RDB.

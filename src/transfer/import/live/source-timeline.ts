@@ -4,6 +4,8 @@
  * uses the bounds for its lag, and for the relative expiry times that Redis 5 and 6 replicate.
  */
 
+import { countBefore } from '../../../base/sorted-list.ts';
+
 /** The master wrote the bytes up to `offset` between these Unix times, in milliseconds. */
 export interface Period {
   offset: number;
@@ -75,12 +77,6 @@ export class SourceTimeline {
   }
 
   #indexOf(offset: number): number {
-    let low = 0;
-    for (let high = this.#periods.length; low < high;) {
-      const middle = (low + high) >>> 1;
-      if (this.#periods[middle]!.offset < offset) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return countBefore(this.#periods, (period) => period.offset < offset);
   }
 }

@@ -25,19 +25,24 @@ import { type StreamCommand, StreamParser } from './stream-parser.ts';
 import { foreignWrite, type Write, writesOf } from './stream-writes.ts';
 import { UNKNOWN_WRITE_DELAY_MS, type UnknownWrites } from './unknown-writes.ts';
 
-export interface ApplierContext {
+export interface ApplierOptions {
   readonly cluster: Cluster;
+  readonly keys: KeyCopier;
+  /** Makes Dure's function libraries those that the source has now. */
+  copyLibraries(): Promise<void>;
+  onDropped(state: DroppedState): void;
+  /** Returns true for a key that Dure could not hold. Replaying a write would create a part of its value. */
+  isLeftOut(key: DatabaseKey): boolean;
+  /** Sees each key that the stream writes. @throws TransferError to end the import, if the master must not write the key */
+  checkWrite(key: DatabaseKey): void;
+}
+
+export interface ApplierContext extends ApplierOptions {
   readonly sender: PipelineSender;
   readonly source: SourceClient;
-  readonly keys: KeyCopier;
   readonly unknownWrites: UnknownWrites;
-  copyLibraries(): Promise<void>;
-  /** @throws TransferError if the master must not write the key */
-  checkWrite(key: DatabaseKey): void;
-  isLeftOut(key: DatabaseKey): boolean;
   /** Each message is shown once. */
   warnOnce(message: string): void;
-  onDropped(state: DroppedState): void;
 }
 
 /** Short enough for the probes of keys that expire in a few seconds to succeed. */
