@@ -13,6 +13,7 @@ import { extentOf, type Spans } from '../base/spans.ts';
 import { fitsInteger64, formatDouble, writeDigits } from './number.ts';
 import {
   type ErrorReply,
+  isArrayValue,
   type MapReply,
   NULL_ARRAY,
   NULL_ARRAY_RESP2,
@@ -92,7 +93,7 @@ export function encodeReply(writer: ByteWriter, value: RespValue, protocol: Prot
 
 /** Encodes a reply for another node, in RESP3. A null array is in RESP2, which distinguishes it from a null string. */
 export function encodeLossless(writer: ByteWriter, value: RespValue): void {
-  if (value === null || typeof value !== 'object' || !isArray(value))
+  if (value === null || typeof value !== 'object' || !isArrayValue(value))
     encodeReply(writer, value, value === NULL_ARRAY ? 2 : 3);
   else {
     writeHeader(writer, STAR, value.length);
@@ -113,7 +114,7 @@ function encodeObject(
     writeBulk(writer, value);
     return;
   }
-  if (isArray(value)) {
+  if (isArrayValue(value)) {
     if (value.length < cachedItemsMin || !writeCached(writer, value, protocol)) {
       writeItems(writer, STAR, value, protocol);
     }
@@ -158,10 +159,6 @@ function encodeObject(
     default:
       throw new CommandAssertionError(`a reply of the type ${typeof (value satisfies never)}`);
   }
-}
-
-function isArray(value: object): value is readonly RespValue[] {
-  return Array.isArray(value);
 }
 
 /** Appends a bulk string. */

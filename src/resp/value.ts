@@ -256,3 +256,8 @@ function oneLine(text: string): string {
 export function isNullReply(reply: RespValue | undefined): boolean {
   return reply === null || reply === NULL_ARRAY;
 }
+
+/** Unlike `Array.isArray`, it narrows to a read-only array. */
+export function isArrayValue(value: unknown): value is readonly RespValue[] {
+  return Array.isArray(value);
+}

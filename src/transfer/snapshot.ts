@@ -6,6 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SecureRandom } from '../adapters/random.ts';
 import { CodedError } from '../base/errors.ts';
+import { promised } from '../http/promised.ts';
 import { type NodeFill, SnapshotOutdated } from '../node/api/snapshot.ts';
 import type { SnapshotChanges } from '../node/api/snapshot-changes.ts';
 import { ClusterSnapshot, RENEW_INTERVAL_MS } from '../node/services/snapshots/cluster-snapshot.ts';
@@ -182,9 +183,7 @@ async function* pagesOf(
   for (;;) {
     signal?.throwIfAborted();
     const bytesBefore = reader.bytesRead;
-    const keys = await new Promise<readonly SnapshotKey[] | undefined>((resolve, reject) => {
-      reader.next((error, page) => (error === undefined ? resolve(page) : reject(error)));
-    });
+    const keys = await promised<readonly SnapshotKey[] | undefined>((done) => reader.next(done));
     checkMissing(reader, missingAtFirst);
     for (const [node, reason] of reader.missing) {
       if (reported.has(node)) continue;

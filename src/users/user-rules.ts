@@ -204,7 +204,9 @@ export class UserRules {
   /** @throws CodedError `protocol` */
   static decode(encoded: Uint8Array, table: KnownCommands, digests: Digests): UserRules {
     const rules = new UserRules(table, digests);
-    const [own, ...selectors] = unpackArguments(encoded).map((packed) => unpackArguments(packed).map(textOf));
+    const [own, ...selectors] = unpackArguments(encoded).map((packed) =>
+      unpackArguments(packed).map((bytes) => byteString(bytes)),
+    );
     for (const word of own ?? []) rules.apply(word, true);
     rules.selectors = selectors.map((tokens) => {
       const selector = new Selector(table);
@@ -227,10 +229,6 @@ function withoutLineEnd(password: Uint8Array): Uint8Array {
   let end = password.length;
   while (end > 0 && (password[end - 1] === 0x0a || password[end - 1] === 0x0d)) end--;
   return password.subarray(0, end);
-}
-
-function textOf(bytes: Uint8Array): ByteString {
-  return byteString(bytes);
 }
 
 /**

@@ -13,6 +13,7 @@ import { fitsInteger64, formatDouble } from '../../resp/number.ts';
 import {
   DoubleReply,
   ErrorReply,
+  isArrayValue,
   MapReply,
   OK,
   type RespValue,
@@ -72,7 +73,7 @@ export class LuaValues {
       if (this.protocol === 3) api.lua_pushboolean(L, value ? 1 : 0);
       else api.lua_pushnumber(L, value ? 1 : 0);
     } else if (value instanceof Uint8Array) this.#lua.pushBytes(L, value);
-    else if (isList(value)) this.#pushList(L, value);
+    else if (isArrayValue(value)) this.#pushList(L, value);
     else this.#pushObject(L, value);
   }
 
@@ -292,10 +293,6 @@ function flatten(pairs: readonly (readonly [RespValue, RespValue])[]): readonly 
   const items: RespValue[] = [];
   for (const pair of pairs) items.push(pair[0], pair[1]);
   return items;
-}
-
-function isList(value: object): value is readonly RespValue[] {
-  return Array.isArray(value);
 }
 
 function integerOf(value: number): number | bigint {

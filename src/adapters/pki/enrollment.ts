@@ -7,7 +7,7 @@
  * that member's current certificate. A node admitted as n5 therefore cannot impersonate n1.
  */
 
-import { createHash, createPublicKey, randomBytes, X509Certificate } from 'node:crypto';
+import { createPublicKey, hash, randomBytes, X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import { formatAddress, httpAddresses } from '../../base/address.ts';
 import { CodedError } from '../../base/errors.ts';
@@ -88,7 +88,7 @@ export class Enrollment {
     }
     const secret = randomBytes(24).toString('base64url');
     const expiresAt = Date.now() + tokenLifetimeMs;
-    this.#tokens.set(hashOf(secret), { nodeId, expiresAt });
+    this.#tokens.set(hash('sha256', secret, 'base64url'), { nodeId, expiresAt });
     log.write('info', 'join-token-created', { for: nodeId, expiresAt: new Date(expiresAt).toISOString() });
     const { self, clusterName: cluster } = config;
     const others = topology().members.filter(({ id }) => id !== self.id);
@@ -144,7 +144,7 @@ export class Enrollment {
       if (fault !== undefined) return `there is no token, and "${nodeId}" ${fault}`;
       return isMember ? undefined : `"${nodeId}" is no longer a member`;
     }
-    const entry = this.#tokens.get(hashOf(String(secret)));
+    const entry = this.#tokens.get(hash('sha256', String(secret), 'base64url'));
     if (entry === undefined) return 'unknown token: it has expired, or the node that issued it was restarted';
     if (entry.expiresAt <= Date.now()) return 'the token has expired';
     if (entry.usedBy !== undefined) return `the token was already used by "${entry.usedBy}"`;
@@ -164,8 +164,4 @@ export class Enrollment {
     const key = createPublicKey(String(publicKey)).export({ type: 'spki', format: 'pem' }).toString();
     return { certificate: signNode(authority, nodeId, key), authority: authority.cert };
   }
-}
-
-function hashOf(secret: string): string {
-  return createHash('sha256').update(secret).digest('base64url');
 }

@@ -25,6 +25,7 @@ import { LONG_REPLY_BYTES_MAX, OWN_REPLY_LIMITS, replyTooLongError } from '../..
 import { ReplyParser } from '../../resp/reply-parser.ts';
 import {
   EncodedReply,
+  isArrayValue,
   MapReply,
   OK,
   PackedReply,
@@ -418,11 +419,7 @@ export function decodeReplies(reply: UpdateReply): readonly RespValue[] {
   const parser = new ReplyParser(OWN_REPLY_LIMITS);
   parser.push(reply);
   const replies = parser.next();
-  if (!isList(replies))
+  if (!isArrayValue(replies))
     throw new CodedError('protocol', 'unknown', 'the reply to a transaction was not an array');
   return replies;
-}
-
-function isList(value: RespValue | undefined): value is readonly RespValue[] {
-  return Array.isArray(value);
 }

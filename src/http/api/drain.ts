@@ -53,19 +53,19 @@ export function addDrainRoute(
     const node = authenticator.nodeFor(request);
     validate(z.strictObject({}), request.query, 'query');
     const { graceMs } = parseBody(DRAIN_REQUEST, request);
-    if (id !== node.id) throw new Problem('invalid', wrongNodeMessage(node, id), 'fail');
+    if (id !== node.info.id) throw new Problem('invalid', wrongNodeMessage(node, id), 'fail');
     node.audit('drain', id);
     return { node: id, drained: true, unfinished: await drain(graceMs) };
   });
 }
 
 function wrongNodeMessage(node: UserNode, id: string): string {
-  const member = node.topology.members.find((each) => each.id === id);
+  const member = node.info.topology.members.find((each) => each.id === id);
   if (member === undefined) return `${id} is not a member; nothing was done`;
   const { host, httpPort } = member;
   const address = `http://${formatAddress(host, httpPort)}`;
   const where = httpPort === 0 ? 'it has no HTTP port: stop its process' : `ask it at ${address}`;
-  return `this is ${node.id}, and only ${id} itself can drain; ${where}; nothing was done`;
+  return `this is ${node.info.id}, and only ${id} itself can drain; ${where}; nothing was done`;
 }
 
 /** Returns the OpenAPI path item. */

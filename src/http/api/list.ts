@@ -87,12 +87,12 @@ async function list(node: UserNode, query: ListQuery): Promise<Page> {
   const [from, end] = rangeOf(prefix);
   const limit = query.limit ?? LIST_LIMIT_DEFAULT;
   const options = optionsOf(node, prefix, query);
-  const deadline = node.monotonic() + (options.timeoutMs ?? pageMsMax);
+  const deadline = node.info.monotonic() + (options.timeoutMs ?? pageMsMax);
   let position = query.cursor === undefined ? from : decodeCursor(query.cursor, prefix);
   let count = limit;
   const matches: Match[] = [];
   for (let scans = 0; scans < scansMax && matches.length < limit; scans++) {
-    const timeoutMs = deadline - node.monotonic();
+    const timeoutMs = deadline - node.info.monotonic();
     if (scans > 0 && timeoutMs <= 0) break;
     let page: ScanPage;
     try {

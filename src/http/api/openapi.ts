@@ -101,11 +101,7 @@ const anyBody: Json = {
 };
 
 function problems(...codes: readonly ProblemCode[]): Readonly<Record<string, Json>> {
-  const byStatus = new Map<number, ProblemCode[]>();
-  for (const code of [...codes, ...commonErrors]) {
-    const { status } = PROBLEM_KINDS[code];
-    byStatus.set(status, [...(byStatus.get(status) ?? []), code]);
-  }
+  const byStatus = Map.groupBy([...codes, ...commonErrors], (code) => PROBLEM_KINDS[code].status);
   return Object.fromEntries(
     [...byStatus].map(([status, names]) => [
       String(status),

@@ -44,7 +44,7 @@ export function parseOperations<T>(
   const bytes = utf8BodyOf((body as Uint8Array | undefined) ?? BYTES_EMPTY);
   const { envelope, values } = splitBatch(bytes, BATCH_OPERATIONS_MAX);
   const { operations } = validate(schema, envelope, 'body');
-  const valueBytesMax = node.pairBytesMax + WHITESPACE_BYTES_MAX;
+  const valueBytesMax = node.info.pairBytesMax + WHITESPACE_BYTES_MAX;
   // A copy does not keep the whole body in memory.
   const storedForm = (value: Uint8Array): Uint8Array => new Uint8Array(compactJson(value));
   return {
@@ -69,7 +69,7 @@ export function bytesOfOperation(
   if (base64 === undefined) {
     const json = values[value as number];
     if (json !== undefined) return json;
-    const detail = `the value is larger than the limit of ${node.pairBytesMax} bytes for key and value together`;
+    const detail = `the value is larger than the limit of ${node.info.pairBytesMax} bytes for key and value together`;
     throw notWritten('pair-too-large', detail);
   }
   const bytes = bytesOfBase64(base64);

@@ -47,7 +47,7 @@ function write(
 ): Promise<void> {
   const { policy, timeoutMs, context } = options;
   const isPlain =
-    policy.strict && timeoutMs === undefined && context === undefined && policy === node.policyOf(key);
+    policy.strict && timeoutMs === undefined && context === undefined && policy === node.info.policyOf(key);
   const sent = isPlain ? { order: new ConnectionOrder() } : options;
   return promised((done) => node.write(key, body, sent, (error) => done(error)));
 }

@@ -96,9 +96,9 @@ function policiesResponse(node: UserNode, db: number | undefined): PoliciesRespo
   const known = node.policiesStatus;
   const entries = node.policies().filter(({ prefix }) => db === undefined || databaseOf(prefix) === db);
   return {
-    node: node.id,
-    replicas: node.replicas,
-    policies: entries.map((entry) => policyJson(entry, node.topology.read.replicaCount)),
+    node: node.info.id,
+    replicas: node.info.replicas,
+    policies: entries.map((entry) => policyJson(entry, node.info.topology.read.replicaCount)),
     ...(known === undefined ? {} : { known }),
   };
 }
@@ -131,7 +131,7 @@ async function change(
 ): Promise<PolicyChangeResponse | PolicyPlan> {
   const { db, plan, force } = validate(POLICY_CHANGE_QUERY, request.query, 'query');
   const prefix = storedKey(prefixOfUrl(request.originalUrl), db);
-  const { replicaCount } = node.topology.read;
+  const { replicaCount } = node.info.topology.read;
   const policy = read(request, replicaCount);
   if (plan === 'true') {
     const now = describePolicy(node.policyToReplace(prefix), replicaCount);

@@ -52,7 +52,7 @@ function needsTransaction(
 ): boolean | Promise<boolean> {
   if (step !== 'SETJSON') return step === 'DOCUMENT';
   if (isSiblingsPolicy(options.policy)) return false;
-  const isOrdered = isLinearizablePolicy(options.policy, node.replicas) && options.context === undefined;
+  const isOrdered = isLinearizablePolicy(options.policy, node.info.replicas) && options.context === undefined;
   return isOrdered || condition.kind !== 'any' || node.holdsDocument(key, options);
 }
 

@@ -17,7 +17,7 @@ export function ttlMsOf(ttl: string): number {
 
 /** Returns the wall-clock expiry time for a TTL, or 0 if there is none. @throws Problem `invalid` */
 export function expireAtOf(node: UserNode, ttl: string | undefined): number {
-  return ttl === undefined ? 0 : node.wall() + ttlMsOf(ttl);
+  return ttl === undefined ? 0 : node.info.wall() + ttlMsOf(ttl);
 }
 
 /**
@@ -32,8 +32,8 @@ function overrideOf(
 ): Policy | undefined {
   const { consistency, quorum } = query;
   if ((consistency ?? query.r ?? query.w ?? quorum) === undefined) return undefined;
-  const policies = keys.map((key) => node.policyOf(key));
-  const named = consistency === undefined ? {} : requestPolicyFromText(consistency, node.replicas);
+  const policies = keys.map((key) => node.info.policyOf(key));
+  const named = consistency === undefined ? {} : requestPolicyFromText(consistency, node.info.replicas);
   const policy: Policy = {
     r: policies.reduce((most, { r }) => Math.max(most, r), 1),
     w: policies.reduce((most, { w }) => Math.max(most, w), 1),
@@ -48,7 +48,7 @@ function overrideOf(
 
 /** Returns the key's policy with the query's overrides applied. @throws CodedError `invalid` */
 function policyOf(node: UserNode, key: ByteString, query: ConsistencyQuery): Policy {
-  const own = node.policyOf(key);
+  const own = node.info.policyOf(key);
   const override = overrideOf(node, [key], query);
   return override === undefined ? own : { ...own, ...override };
 }

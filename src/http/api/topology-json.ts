@@ -96,7 +96,7 @@ export interface TopologyResponse {
 }
 
 /** The parts of a node that can be read without authentication. */
-type TopologySource = Pick<
+export type TopologySource = Pick<
   NodeApi,
   'id' | 'clusterName' | 'cluster' | 'topology' | 'replicas' | 'members' | 'rebalanceStats' | 'replacement'
 >;

@@ -42,19 +42,19 @@ const changeId = 1;
 
 function removalContextOf(node: UserNode): RemovalContext {
   return {
-    rebuilding: node.members().flatMap(({ id, rebuildingSince }) => (rebuildingSince > 0 ? id : [])),
+    rebuilding: node.info.members().flatMap(({ id, rebuildingSince }) => (rebuildingSince > 0 ? id : [])),
     hasSiteQuorums: node.hasSiteQuorums,
   };
 }
 
 /** @throws CodedError if the real change would be rejected */
 export function planOf(node: UserNode, request: TopologyRequest): TopologyPlan {
-  const topology = baseOf(node.topology, request);
+  const topology = baseOf(node.info.topology, request);
   const { topology: first, warnings } = applyRequest(
     topology,
     request,
     changeId,
-    node.wall(),
+    node.info.wall(),
     removalContextOf(node),
   );
   // The new table is computed in the epoch after `enrol`, the phase that waits for joining nodes.
@@ -62,12 +62,12 @@ export function planOf(node: UserNode, request: TopologyRequest): TopologyPlan {
   const before = topology.read;
   const copies = copiesOf(before, next);
   const replicasMoved = [...copies.values()].reduce((sum, count) => sum + count, 0);
-  const bytesPerReplica = node.bytesHeld / Math.max(1, before.sharesOf(node.id).replicas);
+  const bytesPerReplica = node.bytesHeld / Math.max(1, before.sharesOf(node.info.id).replicas);
   const copiesMax = Math.max(0, ...copies.values());
-  const bytesPerMs = node.rebalanceStats().bytesPerSecondMax / 1000;
+  const bytesPerMs = node.info.rebalanceStats().bytesPerSecondMax / 1000;
   const ids = new Set([...before.members, ...next.members].map(({ id }) => id));
   return {
-    node: node.id,
+    node: node.info.id,
     partitions: next.partitionCount,
     sets: setCountOf(before),
     setsNext: setCountOf(next),

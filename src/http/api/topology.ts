@@ -80,10 +80,10 @@ export function addTopologyRoutes(
     const { lists, encoded } = validate(TOPOLOGY_QUERY, request.query, 'query');
     const node = authenticator.nodeFor(request);
     return reply.header('cache-control', 'no-store').send({
-      ...topologyResponse(node),
+      ...topologyResponse(node.info),
       ...(lists ? { lists: listsJson(leaders) } : {}),
       ...(encoded
-        ? { encoded: base64Of(encodeTopology(node.topology)), presentAddresses: presentAddresses() }
+        ? { encoded: base64Of(encodeTopology(node.info.topology)), presentAddresses: presentAddresses() }
         : {}),
     });
   });
@@ -116,13 +116,13 @@ async function change(
   if (plan) return planOf(node, topologyRequest);
   // Changes are idempotent, except `force`, which must be sent once and to one node only.
   if (topologyRequest.kind !== 'force') request.isIdempotent = true;
-  const before = node.topology.change?.id;
+  const before = node.info.topology.change?.id;
   return new Promise((resolve, reject) => {
     node.changeTopology(topologyRequest, (error, topology, warnings = []) => {
       const id = topology?.change?.id;
       if (id !== undefined && id !== before) authenticator.lastChange = { id, requester: node.requester };
       if (error !== undefined) reject(error);
-      else resolve({ ...topologyResponse(node), ...(warnings.length > 0 ? { warnings } : {}) });
+      else resolve({ ...topologyResponse(node.info), ...(warnings.length > 0 ? { warnings } : {}) });
     });
   });
 }
@@ -137,25 +137,25 @@ function machineIdOf(request: FastifyRequest): string {
 
 function joinOf(request: FastifyRequest, node: UserNode): TopologyRequest {
   const { cluster, clusterId, ...member } = parseBody(JOIN, request);
-  if (!node.cluster.hasState)
+  if (!node.info.cluster.hasState)
     throw new Problem('unavailable', 'this node does not know its cluster yet; nothing was done', 'fail');
-  if (clusterId !== undefined && clusterId !== node.cluster.id) {
-    const own = node.cluster.id === undefined ? 'no id yet' : `the id ${node.cluster.id}`;
+  if (clusterId !== undefined && clusterId !== node.info.cluster.id) {
+    const own = node.info.cluster.id === undefined ? 'no id yet' : `the id ${node.info.cluster.id}`;
     throw new Problem(
       'invalid',
       `this cluster has ${own}, and not the id ${clusterId}; nothing was done`,
       'fail',
     );
   }
-  if (cluster !== undefined && cluster !== node.clusterName) {
+  if (cluster !== undefined && cluster !== node.info.clusterName) {
     throw new Problem(
       'invalid',
-      `this is cluster "${node.clusterName}", and a node of "${cluster}" cannot join it; nothing was done`,
+      `this is cluster "${node.info.clusterName}", and a node of "${cluster}" cannot join it; nothing was done`,
       'fail',
     );
   }
   // A single node may have been started without a peer port, and a joining node could not connect to it.
-  const withoutPeerPort = node.topology.members.find(({ peerPort }) => peerPort === 0);
+  const withoutPeerPort = node.info.topology.members.find(({ peerPort }) => peerPort === 0);
   if (withoutPeerPort !== undefined) {
     throw new Problem(
       'invalid',

@@ -40,11 +40,9 @@ import type {
   FeedRead,
   FeedStatus,
 } from '../../node/api/changes.ts';
-import type { ClusterView } from '../../node/api/cluster.ts';
 import type { LostDisk } from '../../node/api/lost-majority.ts';
 import { setMaintenance } from '../../node/api/maintenance.ts';
 import { type Message, type PubSubApi, type Subscriber, TOPIC_PATTERN } from '../../node/api/pubsub.ts';
-import type { ReplacementStatus } from '../../node/api/replacement.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
 import { checkPolicy, isLinearizablePolicy, type Policy } from '../../policy/policy.ts';
 import { policyText } from '../../policy/policy-text.ts';
@@ -61,6 +59,7 @@ import { IdempotentRequest, idempotencyKeyOf } from './idempotency.ts';
 import { Problem, problemOf } from './problem.ts';
 import { type EquivalentCommand, LIST_POLICIES } from './route-access.ts';
 import { recordSteps } from './step-accesses.ts';
+import type { TopologySource } from './topology-json.ts';
 import { toHttpError } from './write-errors.ts';
 
 /** The users, command table, ACL log, audit log and statistics, shared with the Redis listener. */
@@ -89,6 +88,8 @@ export type TransactSteps = (
 const argumentsAfterKey = { set: [''], 'json.set': ['$', ''], del: [] } as const;
 
 export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsubscribe'> {
+  /** The parts of the node that need no permission. */
+  readonly info: TopologySource & Pick<NodeApi, 'pairBytesMax' | 'policyOf' | 'wall' | 'monotonic'>;
   readonly #node: NodeApi;
   readonly #caller: Caller;
   readonly #access: AccessContext | undefined;
@@ -97,6 +98,7 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   /** @param access if undefined, access control is disabled */
   constructor(node: NodeApi, caller: Caller, access: AccessContext | undefined) {
+    this.info = node;
     this.#node = node;
     this.#caller = caller;
     this.#access = access;
@@ -171,54 +173,10 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   // Needs no permission.
 
-  get id(): string {
-    return this.#node.id;
-  }
-
-  get cluster(): ClusterView {
-    return this.#node.cluster;
-  }
-
-  get clusterName(): string {
-    return this.#node.clusterName;
-  }
-
-  get topology(): NodeApi['topology'] {
-    return this.#node.topology;
-  }
-
-  get replicas(): number {
-    return this.#node.replicas;
-  }
-
-  get pairBytesMax(): number {
-    return this.#node.pairBytesMax;
-  }
-
   /** Bytes of keys and values stored on this node. */
   get bytesHeld(): number {
     const { files, bytesDisk, bytesMemory } = this.#node.stats().storage;
     return files?.bytesLive ?? (bytesDisk > 0 ? bytesDisk : bytesMemory);
-  }
-
-  policyOf(key: ByteString): Policy {
-    return this.#node.policyOf(key);
-  }
-
-  wall(): number {
-    return this.#node.wall();
-  }
-
-  monotonic(): number {
-    return this.#node.monotonic();
-  }
-
-  members(): ReturnType<NodeApi['members']> {
-    return this.#node.members();
-  }
-
-  rebalanceStats(): ReturnType<NodeApi['rebalanceStats']> {
-    return this.#node.rebalanceStats();
   }
 
   /** A status does not say which database or keys its prefixes belong to, so they are only for an administrator of all data. */
@@ -559,11 +517,6 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
       this.audit('members|accept-loss', disks.map(({ node }) => node).join(' '), error?.code);
       done(error);
     });
-  }
-
-  /** See `NodeApi.replacement`. */
-  get replacement(): ReplacementStatus | undefined {
-    return this.#node.replacement;
   }
 }
 

@@ -2,7 +2,7 @@
 
 import { LuaScripts } from '../../adapters/lua/scripts.ts';
 import { type ByteString, byteString } from '../../base/bytes.ts';
-import { CodedError } from '../../base/errors.ts';
+import { CodedError, caught } from '../../base/errors.ts';
 import { replyOrRefusal } from '../../commands/error-replies.ts';
 import type { LoadLimits } from '../../commands/load/step-encoder.ts';
 import { LibraryRegistry, libraryNameOf } from '../../commands/scripting/libraries.ts';
@@ -107,13 +107,9 @@ export class CheckSink implements Sink {
 
   /** Returns the names of a library's functions in lower case, or why it does not load. */
   #functionsOf(source: Uint8Array): Set<ByteString> | string {
-    try {
-      const loaded = this.#lua.functionsOf(new LibraryRegistry(this.#lua).scriptOf(source));
-      if ('functions' in loaded) return new Set(loaded.functions.map(({ name }) => name.toLowerCase()));
-      return loaded.problem instanceof ErrorReply ? loaded.problem.text : 'it does not load';
-    } catch (error) {
-      if (error instanceof CodedError) return error.message;
-      throw error;
-    }
+    const loaded = caught(() => this.#lua.functionsOf(new LibraryRegistry(this.#lua).scriptOf(source)));
+    if (loaded instanceof CodedError) return loaded.message;
+    if ('functions' in loaded) return new Set(loaded.functions.map(({ name }) => name.toLowerCase()));
+    return loaded.problem instanceof ErrorReply ? loaded.problem.text : 'it does not load';
   }
 }

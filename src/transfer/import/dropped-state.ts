@@ -9,14 +9,9 @@ import { readDocumentText } from '../../rdb/documents.ts';
 import { DROPPED, type KeyPiece } from '../../rdb/items.ts';
 import { RdbError, RdbReader } from '../../rdb/rdb.ts';
 import { piecesOfDump } from '../../rdb/split-value.ts';
+import type { LoggedCommand } from './append-only/command-parser.ts';
 import type { DroppedState } from './findings.ts';
 import { streamOptionsOf } from './simple-commands.ts';
-
-interface Command {
-  readonly name: string;
-  readonly args: readonly Uint8Array[];
-  readonly database: number;
-}
 
 /** This many digits identify any double. */
 const doubleDigitsMax = 17;
@@ -49,7 +44,7 @@ export function losesDigits(json: Uint8Array): boolean {
   });
 }
 
-export function droppedBy({ name, args, database }: Command): DroppedState[] {
+export function droppedBy({ name, args, database }: LoggedCommand): DroppedState[] {
   const of = (keyAt: number, detail: string): DroppedState[] => [
     { database, key: byteString(args[keyAt]!), detail },
   ];

@@ -10,7 +10,7 @@
  * (`isCatchingUp`), and redirects any leaderless update that reaches it while one of the slot's collections is loading (`redirectFor`).
  */
 
-import { CodedError } from '../../../base/errors.ts';
+import { CodedError, caughtOr } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
 import { versionsOfRow } from '../../../rows/siblings.ts';
@@ -182,13 +182,10 @@ export class StandbyCollections {
     const { replica, wall } = this.#lane().node;
     const cached = this.#cache.get(rowKey);
     if (cached === undefined || cached.waiting !== undefined) return false;
-    try {
+    return caughtOr(() => {
       const versions = versionsOfRow(newestOf(replica, rowKey, undefined));
       return cached.collection.hasAll(versions, replica.visibilityOf(rowKey, wall()));
-    } catch (error) {
-      if (!(error instanceof CodedError)) throw error;
-      return false;
-    }
+    }, false);
   }
 
   /** See `Collections.redirectFor`. */

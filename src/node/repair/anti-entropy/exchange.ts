@@ -126,8 +126,7 @@ export class Exchange {
   #collect(items: readonly BucketPart[]): void {
     const { session, short, next } = this.#options;
     const buckets: LocalBucket[] = items.map((item) => ({ item, entries: new Map(), skipped: new Set() }));
-    const byLeaf = new Map<number, LocalBucket[]>();
-    for (const own of buckets) byLeaf.set(own.item.leaf, [...(byLeaf.get(own.item.leaf) ?? []), own]);
+    const byLeaf = Map.groupBy(buckets, ({ item }) => item.leaf);
     let count = 0;
     session.local.collect(
       ascending(byLeaf.keys()),

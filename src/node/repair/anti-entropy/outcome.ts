@@ -35,8 +35,17 @@ export interface RepairSessionOptions {
   readonly call: RepairCall;
 }
 
+/** What one side of an exchange has sent, taken and deleted. */
+export interface RowTraffic {
+  rowsSent: number;
+  rowsTaken: number;
+  rowsDropped: number;
+  rowBytesSent: number;
+  rowBytesTaken: number;
+}
+
 /** The result for one partition. */
-export interface PartitionOutcome {
+export interface PartitionOutcome extends RowTraffic {
   readonly partition: number;
   /** True if the peer replied about this partition. */
   compared: boolean;
@@ -64,11 +73,6 @@ export interface PartitionOutcome {
   oldestChangeTime: number;
   /** The lowest timestamp time among the rows that the peer lacked; Infinity for none. */
   oldestLackingTime: number;
-  rowsSent: number;
-  rowsTaken: number;
-  rowsDropped: number;
-  rowBytesSent: number;
-  rowBytesTaken: number;
   /** The lower horizon was raised to the higher one. */
   settled: boolean;
   /** For each level, the first leaves of a few differing tree nodes. Omitted if none was compared. */

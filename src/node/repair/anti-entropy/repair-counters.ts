@@ -3,9 +3,8 @@
 import type { RepairStats } from '../../api/repair.ts';
 import type { RepairStatus } from '../../api/status.ts';
 import type { Descents } from './descent.ts';
-import type { PartitionOutcome } from './outcome.ts';
+import type { PartitionOutcome, RowTraffic } from './outcome.ts';
 import type { PeerRepairState } from './peer-state.ts';
-import type { ResponderStats } from './responder.ts';
 
 /** The window over which the time share is measured, in milliseconds. */
 const shareWindowMs = 10_000;
@@ -14,7 +13,7 @@ const shareWindowMs = 10_000;
 export interface RepairSources {
   readonly peerStates: readonly PeerRepairState[];
   /** Work done as a responder. */
-  readonly responder: ResponderStats;
+  readonly responder: RowTraffic;
   /** Bytes of all messages. */
   readonly bytes: number;
   readonly rows: { readonly rowsRead: number; readonly spentMs: number };

@@ -56,6 +56,7 @@ import {
 } from './codec.ts';
 import type { LocalEntry, RequestedBucket, RequestedRoot } from './decoded-requests.ts';
 import { compareWithBucket, readRequestedBucket, readRequestedRoots } from './decoded-requests.ts';
+import type { RowTraffic } from './outcome.ts';
 import type { CopiedRow, LocalRows, ScanOptions } from './ports.ts';
 import {
   ascending,
@@ -81,17 +82,8 @@ export type RepairReply = (type: number, status: number, write?: (writer: ByteWr
 
 export type ComparedByPeer = (peer: NodeId, partition: number, equal: boolean) => void;
 
-/** The responder's counters. */
-export interface ResponderStats {
-  rowsSent: number;
-  rowsTaken: number;
-  rowsDropped: number;
-  rowBytesSent: number;
-  rowBytesTaken: number;
-}
-
 export class Responder {
-  readonly stats: ResponderStats = {
+  readonly stats: RowTraffic = {
     rowsSent: 0,
     rowsTaken: 0,
     rowsDropped: 0,
@@ -285,12 +277,7 @@ export class Responder {
       answer(REPAIR_ENTRIES_REPLY, REPAIR_BUSY);
       return;
     }
-    const byLeaf = new Map<number, RequestedBucket[]>();
-    for (const bucket of requested) {
-      const parts = byLeaf.get(bucket.item.leaf);
-      if (parts === undefined) byLeaf.set(bucket.item.leaf, [bucket]);
-      else parts.push(bucket);
-    }
+    const byLeaf = Map.groupBy(requested, ({ item }) => item.leaf);
     this.#local.collect(
       ascending(byLeaf.keys()),
       this.#scanOptions(header),

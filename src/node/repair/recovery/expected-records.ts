@@ -6,7 +6,7 @@
 
 import { ByteReader, type ByteString, ByteWriter } from '../../../base/bytes.ts';
 import { verifiedBody, withChecksum } from '../../../base/checksummed-record.ts';
-import { CodedError } from '../../../base/errors.ts';
+import { caughtOr } from '../../../base/errors.ts';
 import { formatDuration } from '../../../base/format.ts';
 import { compareReadings } from '../../../causality/hlc.ts';
 import type { Storage } from '../../../ports/storage.ts';
@@ -41,14 +41,11 @@ export function readExpected(storage: Storage): ReadonlyMap<NodeId, DiskRecord> 
   if (metadata === undefined) return records;
   const body = verifiedBody(metadata);
   if (body === undefined) return undefined;
-  try {
+  return caughtOr(() => {
     const reader = new ByteReader(body);
     while (reader.remaining > 0) records.set(reader.text(), readDiskRecord(reader));
     return records;
-  } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
-    return undefined;
-  }
+  }, undefined);
 }
 
 /** Describes the loss when the disk is empty but a member remembers this node. */

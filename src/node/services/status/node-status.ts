@@ -16,19 +16,14 @@ import type { ReplacementStatus } from '../../api/replacement.ts';
 import type {
   BackupStatus,
   ChangeStatus,
-  HintsStatus,
   HorizonView,
   LogsStatus,
   MemberStatus,
   NodeStatus,
-  PoliciesStatus,
   RebuildStatus,
-  RepairStatus,
   SiblingsStatus,
-  SiteStatus,
   StorageStall,
   StorageStatus,
-  UnsafeUpdatesStatus,
 } from '../../api/status.ts';
 import { isSettled, reasonsOf, STORAGE_STALL_MS, type VerdictContext, verdictOf } from '../../api/verdict.ts';
 import type { DiskLossStats } from '../../repair/recovery/disk-loss-detector.ts';
@@ -36,8 +31,12 @@ import type { HorizonStatus } from '../../repair/tombstones/horizon-handler.ts';
 import type { Availability } from './availability.ts';
 import { changesStatus } from './changes-status.ts';
 
+/** These have the same form in the sources as in the status. */
+type CopiedSection =
+  'hints' | 'repair' | 'siblings' | 'unsafeUpdates' | 'wideShare' | 'sites' | 'policies' | 'hasWeakerPolicy';
+
 /** The raw inputs from the node's components. */
-export interface StatusSources extends VerdictContext {
+export interface StatusSources extends VerdictContext, Pick<NodeStatus, CopiedSection> {
   readonly node: NodeApi;
   readonly uptimeMs: number;
   readonly availability: Availability;
@@ -52,18 +51,10 @@ export interface StatusSources extends VerdictContext {
   readonly clockOffsetOf: (id: NodeId) => number | null;
   /** Returns the age of the oldest row that a log or anti-entropy has to bring to a member, in milliseconds. */
   readonly differenceAgeMs: (member: MemberView) => number;
-  readonly hints?: HintsStatus;
-  readonly repair?: RepairStatus;
   readonly diskLoss?: DiskLossStats;
   readonly horizon?: HorizonStatus;
   readonly horizonAlarmMs: number;
-  readonly siblings?: SiblingsStatus;
-  readonly unsafeUpdates?: readonly UnsafeUpdatesStatus[];
   readonly logs?: LogsStatus;
-  readonly wideShare?: number;
-  readonly sites?: readonly SiteStatus[];
-  readonly policies?: PoliciesStatus;
-  readonly hasWeakerPolicy?: boolean;
   readonly replacement?: ReplacementStatus | undefined;
 }
 
