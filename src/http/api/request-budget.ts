@@ -102,6 +102,8 @@ export class RequestBudget {
       },
     });
     body.once('error', (error) => counted.destroy(error));
+    // Fastify destroys the stream of a body that is too large, and the end of a pipe pauses its source.
+    counted.once('unpipe', () => process.nextTick(() => body.resume()));
     return body.pipe(counted.on('error', () => {}));
   }
 
