@@ -5,10 +5,11 @@
  * only to show progress.
  */
 
-import { spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
+import { text as readText } from 'node:stream/consumers';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { crc32 as platformCrc32 } from 'node:zlib';
 import { accelerateCrc32 } from '../src/base/crc32.ts';
@@ -67,11 +68,11 @@ async function main(): Promise<number> {
   const from = Number(flags.from);
   if (flags.mutants) return (await runMutantSearches()) === 0 ? 0 : 1;
   if (flags.plan !== undefined)
-    return runSingle(readPlan(readFileSync(flags.plan, 'utf8')), `--plan ${flags.plan}`);
+    return await runSingle(readPlan(readFileSync(flags.plan, 'utf8')), `--plan ${flags.plan}`);
   if (flags['hash-only']) return hashes(seedRange(from, Number(flags.seeds ?? 1)));
   if (flags['sweep-worker'])
     return await runWorker(seedRange(from, Number(flags.seeds), Number(flags.stride)));
-  if (flags.seed !== undefined) return runSingle(planOf(Number(flags.seed)), `--seed ${flags.seed}`);
+  if (flags.seed !== undefined) return await runSingle(planOf(Number(flags.seed)), `--seed ${flags.seed}`);
   if (flags.ci) return await ci(from, Number(flags.seeds ?? 500));
   const { failed } = await sweep(from, Number(flags.seeds ?? 100), Number(flags.workers ?? 1));
   return failed === 0 ? 0 : 1;
@@ -119,7 +120,7 @@ const run: typeof runPlan = (plan, options) => withKnobs(plan.knobs ?? {}, () =>
 const mainScript = join(import.meta.dirname, 'main.ts');
 
 /** Runs one plan, with tracing or shrinking if requested. */
-function runSingle(plan: Plan, how: string): number {
+async function runSingle(plan: Plan, how: string): Promise<number> {
   if (flags['print-plan']) process.stdout.write(writePlan(plan));
   if (flags.shrink) {
     const shrunk = shrinkPlan(plan, run, 2000, (text) => process.stderr.write(`${text}\n`));
@@ -135,7 +136,7 @@ function runSingle(plan: Plan, how: string): number {
   print(describe(result));
   for (const text of result.inconclusive) print(`INCONCLUSIVE ${text}`);
   if (flags['check-determinism'] && flags.seed !== undefined) {
-    const again = hashesOfChild(Number(flags.seed), 1)[0];
+    const again = (await hashesOfChild(Number(flags.seed), 1))[0];
     print(again === result.hash ? 'a second process gave the same hash' : `a second process gave ${again}`);
     if (again !== result.hash) return 1;
   }
@@ -231,13 +232,12 @@ function hashes(seeds: readonly number[]): number {
   return 0;
 }
 
-function hashesOfChild(from: number, count: number): string[] {
-  const child = spawnSync(
-    process.execPath,
-    [mainScript, '--hash-only', '--from', String(from), '--seeds', String(count), ...planFlags],
-    { encoding: 'utf8' },
-  );
-  return child.stdout.trim().split('\n');
+async function hashesOfChild(from: number, count: number): Promise<string[]> {
+  const range = ['--from', String(from), '--seeds', String(count)];
+  const child = spawn(process.execPath, [mainScript, '--hash-only', ...range, ...planFlags], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  return (await readText(child.stdout)).trim().split('\n');
 }
 
 /** Runs the search for `--mutant`, or every search, and records the seeds. Returns the number of searches that failed. */
@@ -263,7 +263,11 @@ async function ci(from: number, count: number): Promise<number> {
   const workers = Number(flags.workers ?? Math.min(2, availableParallelism()));
   const { done, failed, hashOf } = await sweep(from, count, workers);
   const repeats = Math.min(repeatsMax, Math.floor(count / 10));
-  const again = repeats === 0 ? [] : hashesOfChild(from, repeats);
+  const share = Math.max(1, Math.ceil(repeats / workers));
+  const parts = seedRange(from, Math.ceil(repeats / share), share).map((first) =>
+    hashesOfChild(first, Math.min(share, from + repeats - first)),
+  );
+  const again = (await Promise.all(parts)).flat();
   let differing = 0;
   for (const [at, seed] of seedRange(from, repeats).entries()) {
     if (again[at] === hashOf.get(seed)) continue;

@@ -37,8 +37,16 @@ const options: ScheduleOptions = {
 /** The whole suite, in either order, and each workload alone. */
 const selections = [workloads, workloads.toReversed(), ...workloads.map((workload) => [workload])];
 
+/** The schedules repeat the same jobs many times. */
+const keysByJob = new Map<string, string[][]>();
+
 /** Returns the keys of each operation of a job that visits all its keys in turn. */
 function transactionFunctionsOf(job: LoadJob): string[][] {
+  // The keys do not depend on the seed, because they are visited in turn.
+  return keysByJob.getOrInsertComputed(JSON.stringify({ ...job, seed: 0 }), () => sentKeysOf(job));
+}
+
+function sentKeysOf(job: LoadJob): string[][] {
   const requests = new Requests(job, values(job.valueBytes, job.seed), new Random32(job.seed), '');
   let drawn = 0;
   const next = () => requests.next(1, () => drawn++ % job.keys, 1).toString('latin1');
