@@ -9,14 +9,18 @@ import { BATCH_OPERATIONS_MAX, LIST_LIMIT_MAX, QUERIES } from '../../../src/http
 const page = readFileSync(new URL('../../../docs/reference/http.md', import.meta.url), 'utf8');
 
 test('the table of errors in docs/reference/http.md matches the code', () => {
-  const rows = [...page.matchAll(/^\| ([45]\d\d) \| (.*) \| (.*) \|$/gm)];
-  const documented = rows.flatMap(([, status, codes, retryable]) =>
-    codes!.split(', ').map((code) => `${status} ${code} ${retryable}`),
+  const rows = [...page.matchAll(/^\| ([45]\d\d) \| (.*) \|$/gm)];
+  const documented = rows.flatMap(([, status, codes]) =>
+    codes!.split(', ').map((code) => `${status} ${code}`),
   );
-  const known = Object.entries(PROBLEM_KINDS).map(
-    ([code, { status, retryable }]) => `${status} \`${code}\` ${retryable ? 'yes' : 'no'}`,
-  );
+  const known = Object.entries(PROBLEM_KINDS).map(([code, { status }]) => `${status} \`${code}\``);
   assert.deepEqual(documented.toSorted(), known.toSorted());
+});
+
+test('the rule for retryable errors in docs/reference/http.md matches the code', () => {
+  assert.match(page, /It is true for 408, and for every 5xx code but `internal`\./);
+  for (const [code, { status, retryable }] of Object.entries(PROBLEM_KINDS))
+    assert.equal(retryable, status === 408 || (status >= 500 && code !== 'internal'), code);
 });
 
 test('docs/reference/http.md names every parameter and the current limits', () => {
@@ -25,7 +29,6 @@ test('docs/reference/http.md names every parameter and the current limits', () =
   });
   assert.ok(names.includes('siblings') && names.includes('cursor'));
   for (const name of names) assert.match(page, new RegExp(`[\`?&]${name}\\b`), name);
-  assert.match(page, new RegExp(`operations in a batch \\| ${BATCH_OPERATIONS_MAX} `));
-  assert.match(page, new RegExp(`operations in a transaction \\| ${BATCH_OPERATIONS_MAX} `));
+  assert.match(page, new RegExp(`operations in a batch or transaction \\| ${BATCH_OPERATIONS_MAX} `));
   assert.match(page, new RegExp(`about ${LIST_LIMIT_MAX} `));
 });
