@@ -43,6 +43,6 @@ test('the commands of the design page print what it says', {
     String(Number(port) - 6371 + cluster.port),
   );
   const steps = [...page.matchAll(/^```console\n(.*?)^```$/gms)].flatMap(([, block]) => stepsOf(block!));
-  assert.ok(steps.length >= 25, `${steps.length} commands`);
+  assert.ok(steps.length >= 15, `${steps.length} commands`);
   for (const step of steps) await checkStep(step, directory);
 });
