@@ -60,11 +60,11 @@ const allowedOutcomes: Readonly<Record<string, (outcome: Outcome, callers: numbe
   errors: ({ repeated }) => repeated === 0,
 };
 
-/** Returns the phrase of the manual's table for a setup and a fault. */
+/** Returns the manual's phrase for a setup and a fault. Its table has only the faults of the client's own node. */
 function phraseOf(name: string, fault: Fault, isOwn: boolean): string {
+  if (!isOwn) return 'no error';
   const row = MANUAL.split('\n').find((line) => line.startsWith(`| [${name}]`));
-  const [, , , another, ...own] = row!.split('|').map((cell) => cell.split(',')[0]!.trim());
-  return isOwn ? own[faults.indexOf(fault)]! : another!;
+  return row!.split('|').slice(3)[faults.indexOf(fault)]!.trim();
 }
 
 function summaryOf({ errors, lost, repeated, pauseMs, late }: Outcome): string {
@@ -81,7 +81,6 @@ describe('the table of client setups', () => {
     const rows = [...MANUAL.matchAll(/^\| \[([\w-]+)\]\(#/gm)].map(([, name]) => name);
     assert.deepEqual(rows, Object.keys(SETUPS));
     for (const name of Object.keys(SETUPS)) {
-      assert.equal(phraseOf(name, 'kill', false), 'no error');
       assert.match(phraseOf(name, 'restart', true), /^(no error|closed connection)$/);
       if (name !== 'go-redis-sentinel') assert.match(phraseOf(name, 'freeze', true), /^(resent|errors)$/);
     }

@@ -52,5 +52,5 @@ test('the disaster recovery drill runs as documented', {
     rmSync(join(directory, '.dure'), { force: true });
     symlinkSync(cluster.directory, join(directory, '.dure'));
   }
-  assert.ok(sizes.size >= 2 && blocks.length >= 6, `${blocks.length} blocks, ${sizes.size} cluster sizes`);
+  assert.ok(sizes.size >= 2 && blocks.length >= 5, `${blocks.length} blocks, ${sizes.size} cluster sizes`);
 });

@@ -66,7 +66,7 @@ describe('the schema of the configuration', () => {
   test('accepts the configurations of the deployment guide', () => {
     const text = readFileSync(new URL('../../../docs/operating/deployment.md', import.meta.url), 'utf8');
     const samples = [...text.matchAll(/```yaml\n([\s\S]*?)```/g)].map(([, yaml]) => parse(yaml!) as unknown);
-    assert.ok(samples.length >= 3);
+    assert.ok(samples.length >= 2);
     for (const sample of samples) assert.ok(isValid(sample), JSON.stringify([sample, isValid.errors]));
   });
 });

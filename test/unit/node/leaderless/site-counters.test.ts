@@ -76,9 +76,18 @@ describe('the documented table of counters', () => {
     .split('\n## ')[0]!
     .split('\n')
     .filter((line) => line.startsWith('| `'));
-  it('has cases', () => assert.ok(rows.length > 10));
+  it('has cases', () => assert.ok(rows.length > 5));
+  // The page states these in a sentence: other commands and types behave as its rows do.
+  const further = [
+    '| `INCR new` | `INCR new` | 2 |',
+    '| `INCRBYFLOAT n 0.1` | `INCRBYFLOAT n 0.2` | 10.3 |',
+    '| `HINCRBY h a 2` | `HINCRBY h a 3` | 6 |',
+    '| `ZINCRBY z 4 a` | `ZADD z INCR 5 a` | 10 |',
+    '| `PFADD new x y` | `PFADD new y z` | 3 elements |',
+    '| `HSET h a 100` | `HINCRBY h a 3` | 103 |',
+  ];
 
-  for (const row of rows) {
+  for (const row of [...rows, ...further]) {
     const [first, then, result] = row.split('|').slice(1, 4) as [string, string, string];
     const [one, other] = [first, then].map((cell) => [...cell.matchAll(/`(.*?)`/g)].map(([, text]) => text!));
     const key = other![0]!.split(' ')[1]!;
