@@ -75,7 +75,7 @@ import {
   type PlanOp,
   policyOfPlan,
 } from './plans/plan.ts';
-import { CLOCK_OFFSET_MAX_MS, finalTimeoutMsOf, startMsOf } from './plans/plan-types.ts';
+import { CLOCK_OFFSET_MAX_MS, finalTimeoutMsOf, slowdownOf, startMsOf } from './plans/plan-types.ts';
 import { idOfNode } from './plans/process-plan.ts';
 import { Backups } from './workloads/backups.ts';
 import { BlockedWorkers, WORKER_KEYS } from './workloads/blocked-clients.ts';
@@ -376,7 +376,7 @@ class Run {
       plan.backups && new Backups(this.#schedule, this.#trace, this.#cluster, plan, this.#coverage);
     this.#transfers = plan.transfers && new Transfers(this.#schedule, this.#trace, this.#cluster, plan);
     this.#eviction = plan.eviction && new Eviction(this.#schedule, this.#trace, this.#cluster, plan);
-    this.#client = new Client(this.#schedule, this.#trace, this.#cluster);
+    this.#client = new Client(this.#schedule, this.#trace, this.#cluster, slowdownOf(plan));
     this.#stateMonitor = new StateMonitor(this.#schedule, this.#trace, this.#cluster, plan);
     this.#stateChanges =
       plan.stateChanges && new StateChanges(this.#client, this.#trace, plan, this.#stateMonitor);

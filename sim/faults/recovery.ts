@@ -9,7 +9,7 @@
 
 import { ANNOUNCEMENT_ENTRY } from '../../src/node/cluster/policies/announcement.ts';
 import type { Table } from '../../src/ring/table.ts';
-import { type Plan, scaledForSites } from '../plans/plan-types.ts';
+import { type Plan, patienceOf } from '../plans/plan-types.ts';
 import type { Workload } from '../workloads/workload.ts';
 import type { Cluster } from '../world/cluster.ts';
 import {
@@ -41,10 +41,9 @@ const stableForMs = 2500;
 const inFlightMs = 1100;
 /** A write that has waited this long (milliseconds) started while its disk was slow. */
 const slowWriteMs = 200;
-/** Poll interval, in milliseconds. */
-const pollIntervalMs = 20;
-/** The nodes' status is checked once in this many polls. */
-const pollsPerStatusCheck = 8;
+/** A poll reads every disk, so they are rare while problems remain. Afterwards they must notice a short reconnection. */
+const pollIntervalMs = { unhealthy: 100, healthy: 20 } as const;
+const statusCheckIntervalMs = 200;
 
 export class Recovery {
   readonly #schedule: Schedule;
@@ -78,12 +77,14 @@ export class Recovery {
   /** Waits until the cluster has recovered. Returns the problems that remain at the time limit. */
   await(lastWriteAt: Micros): string[] {
     // Topology changes and anti-entropy take a fixed number of round trips.
-    const limitMs = scaledForSites(this.#plan, RECOVERY_MAX_MS);
+    const limitMs = patienceOf(this.#plan, RECOVERY_MAX_MS);
     const deadline = this.#schedule.now + limitMs * 1000;
     const stableMs = this.#plan.faults.some(({ kind }) => kind === 'half-open') ? stableForMs : 0;
     let healthySince = this.#schedule.now;
-    for (let poll = 0; ; poll++) {
-      const suspected = poll % pollsPerStatusCheck === 0 ? this.statusMismatches(lastWriteAt) : [];
+    for (let statusCheckAt = 0; ;) {
+      const isStatusDue = this.#schedule.now >= statusCheckAt;
+      if (isStatusDue) statusCheckAt = this.#schedule.now + statusCheckIntervalMs * 1000;
+      const suspected = isStatusDue ? this.statusMismatches(lastWriteAt) : [];
       if (suspected.length > 0) {
         // A node may have just evicted a key or completed an interrupted write, which needs a moment to reach the
         // other replicas. By then it may have evicted another key.
@@ -101,7 +102,8 @@ export class Recovery {
         return [...new Set([...problems, ...this.#unfinished()])].map(
           (problem) => `${limitMs} ms after healing ${problem}`,
         );
-      this.#schedule.runUntil(this.#schedule.now + pollIntervalMs * 1000);
+      const pauseMs = problems.length > 0 ? pollIntervalMs.unhealthy : pollIntervalMs.healthy;
+      this.#schedule.runUntil(this.#schedule.now + pauseMs * 1000);
     }
   }
 

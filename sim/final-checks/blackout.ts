@@ -9,7 +9,7 @@
 import { Prng } from '../../src/base/prng.ts';
 import type { Finding } from '../oracles/oracle.ts';
 import { isLinearizablePlan, type Plan } from '../plans/plan.ts';
-import { raceWindowMsOf } from '../plans/plan-types.ts';
+import { patienceOf, raceWindowMsOf } from '../plans/plan-types.ts';
 import { type Client, DEFAULT_TIMEOUT_MS, describeCall, transaction } from '../workloads/client.ts';
 
 const pairs = Array.from({ length: 8 }, (_, at) => [`blackout ${at}`, `blackout ${at} too`] as const);
@@ -37,7 +37,7 @@ export function checkBlackout(client: Client, plan: Plan): Finding[] {
   for (const { index } of machines) cluster.losePower(index);
   client.advance(10);
   for (const { index } of machines) cluster.start(index);
-  const deadline = schedule.now + recoveryMsMax * 1000;
+  const deadline = schedule.now + patienceOf(plan, recoveryMsMax) * 1000;
   while (machines.some(({ ready }) => !ready) && schedule.now < deadline) client.advance(1);
   for (const key of pairs.flat()) client.send(random.pick(machines), [['APPEND', key, '.']]);
   client.settle();

@@ -15,7 +15,7 @@ import { hasLargeClockJumps } from '../faults/faults.ts';
 import { isFaultFree } from '../oracles/fault-free.ts';
 import type { Finding } from '../oracles/oracle.ts';
 import { isLinearizablePlan } from '../plans/plan.ts';
-import type { Plan } from '../plans/plan-types.ts';
+import { type Plan, patienceOf } from '../plans/plan-types.ts';
 import { type Client, DEFAULT_TIMEOUT_MS, describeCall, transaction } from '../workloads/client.ts';
 import type { Machine } from '../world/cluster.ts';
 import { type CommandLine, commandLayerOf, openSession, type Reply, sendOnSession } from '../world/resp.ts';
@@ -52,11 +52,12 @@ function pairsOf(count: number): string[] {
  * Waits until `find` returns nothing, and otherwise returns its last result. The wait begins again while the result changes, because a
  * node with few requests and a slow disk empties only one part at a time.
  */
-function awaitNone(client: Client, find: () => string[]): string[] {
+function awaitNone(client: Client, plan: Plan, find: () => string[]): string[] {
+  const limitMs = patienceOf(plan, patienceMs);
   let found = find();
   for (
     let [waitedMs, totalMs] = [0, 0];
-    found.length > 0 && waitedMs < patienceMs && totalMs < 4 * patienceMs;
+    found.length > 0 && waitedMs < limitMs && totalMs < 4 * limitMs;
     totalMs += 200
   ) {
     client.advance(200);
@@ -119,7 +120,7 @@ function checkExpiry(client: Client, plan: Plan, random: Prng): string[] {
   client.advance(Math.max(0, expireAt + timerMs - reader.clock.wall()));
   // The expiry of a key needs only a timer at the reader. Later, the collection of its rows would invalidate it too.
   const findings = stale((key) => !isInMulti && key.startsWith('whole'));
-  findings.push(...awaitNone(client, () => [...stale(() => true), ...leftovers(client, fieldKeys)]));
+  findings.push(...awaitNone(client, plan, () => [...stale(() => true), ...leftovers(client, fieldKeys)]));
   for (const key of fieldKeys) {
     const call = client.call(reader, ['EXISTS', key]);
     if (call.outcome === 'ok' && call.reply !== Number(key.includes('some')))
@@ -194,6 +195,6 @@ function checkGarbage(client: Client, plan: Plan, random: Prng): string[] {
   if (isLimited) setLimit(0);
   // Under a weaker policy, a DEL may miss the hash.
   if (isCertain && isLinearizablePlan(plan))
-    findings.push(...awaitNone(client, () => leftovers(client, [key])));
+    findings.push(...awaitNone(client, plan, () => leftovers(client, [key])));
   return findings;
 }

@@ -6,7 +6,7 @@
 import { Prng } from '../../src/base/prng.ts';
 import { hasLargeClockJumps } from '../faults/faults.ts';
 import type { Finding } from '../oracles/oracle.ts';
-import type { Plan } from '../plans/plan-types.ts';
+import { type Plan, patienceOf } from '../plans/plan-types.ts';
 import { type Client, DEFAULT_TIMEOUT_MS } from '../workloads/client.ts';
 import { subscribe } from '../workloads/subscriber.ts';
 
@@ -44,7 +44,7 @@ export function checkExpiryRestart(client: Client, plan: Plan): Finding[] {
   client.advance(downMs);
   cluster.start(victim.index);
   const missing = (): string[] => written.filter((key) => !events.some((event) => event.key === key));
-  for (let waitedMs = 0; missing().length > 0 && waitedMs < eventsWithinMs; waitedMs += 100)
+  for (let waitedMs = 0; missing().length > 0 && waitedMs < patienceOf(plan, eventsWithinMs); waitedMs += 100)
     client.advance(100);
   if (missing().length === 0) return [];
   const text = `after a ${how} of ${victim.id} for ${downMs} ms, ${listener.id} got no expired event for ${missing().join(', ')}`;

@@ -15,7 +15,7 @@ import { hasLargeClockJumps } from '../faults/faults.ts';
 import type { Operator } from '../faults/operator.ts';
 import type { Finding } from '../oracles/oracle.ts';
 import { isLinearizablePlan, type Plan } from '../plans/plan.ts';
-import { scaledForSites } from '../plans/plan-types.ts';
+import { patienceOf, scaledForSites } from '../plans/plan-types.ts';
 import { type Call, type Client, DEFAULT_TIMEOUT_MS, describeCall } from '../workloads/client.ts';
 import type { Machine } from '../world/cluster.ts';
 
@@ -175,7 +175,7 @@ class LostMajorityPhase {
   /** Returns false if the condition does not hold in time. */
   #until(isReached: () => boolean): boolean {
     const { schedule } = this.#client;
-    const deadline = schedule.now + scaledForSites(this.#plan, waitMsMax) * 1000;
+    const deadline = schedule.now + patienceOf(this.#plan, waitMsMax) * 1000;
     for (; !isReached(); this.#client.advance(50)) if (schedule.now >= deadline) return false;
     return true;
   }

@@ -13,7 +13,7 @@ import { policyText } from '../../src/policy/policy-text.ts';
 import type { ClusterId } from '../../src/ports/cluster-check.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
 import type { Finding } from '../oracles/oracle.ts';
-import type { Plan } from '../plans/plan-types.ts';
+import { type Plan, patienceOf } from '../plans/plan-types.ts';
 import type { Cluster, Machine, SimulatedNode } from '../world/cluster.ts';
 import { type CommandLine, sendPipeline } from '../world/resp.ts';
 import type { Micros, Schedule } from '../world/schedule.ts';
@@ -152,7 +152,7 @@ export class StateMonitor {
 
   /** Waits until the state has converged. Returns what still differs at the time limit. */
   awaitConvergence(): Finding[] {
-    const deadline = this.#schedule.now + convergenceUs;
+    const deadline = this.#schedule.now + patienceOf(this.#plan, convergenceUs);
     while (this.#differences().length > 0 && this.#schedule.now < deadline)
       this.#schedule.runUntil(this.#schedule.now + 20_000);
     return this.#differences().map((text) => ({ oracle: 'P16', text: `after healing, ${text}` }));

@@ -256,14 +256,28 @@ export function startMsOf({ sites, isFoundingDisturbed, changes }: Plan): number
   return changes !== undefined && changes.enableAtMs === undefined ? 2 * foundingMs : foundingMs;
 }
 
-/** The timeout of requests after healing, in milliseconds: a node's default, since the plan's own may be very short. */
-export function finalTimeoutMsOf({ sites }: Plan): number {
-  return NODE_LIMITS_DEFAULT.requestTimeoutMs + INTER_SITE_TRIPS * (sites?.roundTripMs ?? 0);
+/**
+ * Returns how many times longer all work may take after healing. Under knobs, a page may hold one row and a disk write one entry,
+ * so the product is slow by design. Those plans show that work ends, and the others that it ends in time.
+ */
+export function slowdownOf({ knobs }: Plan): number {
+  return knobs === undefined ? 1 : 10;
 }
 
-/** Scales a time limit for work that takes a fixed number of round trips, if those between sites exceed 100 ms. */
-export function scaledForSites({ sites }: Plan, limit: number): number {
-  return limit * Math.max(1, (sites?.roundTripMs ?? 0) / 100);
+/** The timeout of requests after healing, in milliseconds: a node's default, since the plan's own may be very short. */
+export function finalTimeoutMsOf(plan: Plan): number {
+  const interSiteMs = INTER_SITE_TRIPS * (plan.sites?.roundTripMs ?? 0);
+  return slowdownOf(plan) * (NODE_LIMITS_DEFAULT.requestTimeoutMs + interSiteMs);
+}
+
+/** Scales the time of work that takes a fixed number of round trips, if those between sites exceed 100 ms. */
+export function scaledForSites({ sites }: Plan, time: number): number {
+  return time * Math.max(1, (sites?.roundTripMs ?? 0) / 100);
+}
+
+/** Returns how long a check waits for background work after healing, given the limit for one site without knobs. */
+export function patienceOf(plan: Plan, limit: number): number {
+  return slowdownOf(plan) * scaledForSites(plan, limit);
 }
 
 export interface Plan {

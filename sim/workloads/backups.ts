@@ -27,7 +27,7 @@ import { isAlwaysExact } from '../oracles/fallbacks.ts';
 import type { Finding } from '../oracles/oracle.ts';
 import { hasExactTransactions } from '../oracles/serializable.ts';
 import { isLinearizablePlan, type Plan } from '../plans/plan.ts';
-import { scaledForSites } from '../plans/plan-types.ts';
+import { patienceOf } from '../plans/plan-types.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { sendPipeline } from '../world/resp.ts';
 import type { Micros, Schedule } from '../world/schedule.ts';
@@ -305,7 +305,7 @@ export class Backups {
       opened?.participants.close();
       result = { error };
     });
-    this.#runUntil(() => result !== undefined, 30_000_000, 10_000);
+    this.#runUntil(() => result !== undefined, patienceOf(this.#plan, 30_000_000), 10_000);
     const failure = result === undefined ? 'it never ended' : result.error?.message;
     // Ends the writes.
     result ??= { error: undefined };
@@ -319,7 +319,7 @@ export class Backups {
       result = { error };
     });
     // Each of its small pages takes a round trip.
-    this.#runUntil(() => result !== undefined, scaledForSites(this.#plan, 30_000_000), 50_000);
+    this.#runUntil(() => result !== undefined, patienceOf(this.#plan, 30_000_000), 50_000);
     return result === undefined ? 'it never ended' : result.error?.message;
   }
 

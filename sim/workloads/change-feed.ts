@@ -34,7 +34,7 @@ import { isFaultFree } from '../oracles/fault-free.ts';
 import { CLOCK_UNCERTAINTY_MS, type Finding, type RunRecord, wallOf } from '../oracles/oracle.ts';
 import { FEED_PREFIX } from '../plans/changes-plan.ts';
 import { isLinearizablePlan } from '../plans/plan.ts';
-import { finalTimeoutMsOf, lastRequestMsOf, type Plan } from '../plans/plan-types.ts';
+import { finalTimeoutMsOf, lastRequestMsOf, type Plan, patienceOf } from '../plans/plan-types.ts';
 import type { Micros } from '../world/schedule.ts';
 import type { Trace } from '../world/trace.ts';
 import type { Client } from './client.ts';
@@ -233,7 +233,7 @@ export class ChangeFeed {
   /** Keys go on expiring and being evicted, and their records follow soon. So a difference counts only if it lasts. */
   #compare(from: FeedPosition): { sequence: Sequence; replays: Replay[]; differences: string[] } {
     const client = this.#client;
-    const deadline = client.schedule.now + patienceMs * 1000;
+    const deadline = client.schedule.now + patienceOf(this.#plan, patienceMs) * 1000;
     const isCompared = (key: string): boolean => this.#isCovered(partsOf(key).key);
     for (let end = from, pauseMs = 200; ; pauseMs *= 2) {
       const isLast = client.schedule.now >= deadline;
@@ -302,7 +302,7 @@ export class ChangeFeed {
   /** Repeats a step until it has a result. @throws Stuck */
   #await<T>(what: string, step: (done: (result: T | undefined) => void) => void): T {
     const client = this.#client;
-    const deadline = client.schedule.now + patienceMs * 1000;
+    const deadline = client.schedule.now + patienceOf(this.#plan, patienceMs) * 1000;
     let result: T | undefined;
     const attempt = (): void =>
       step((given) => {

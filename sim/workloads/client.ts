@@ -41,10 +41,13 @@ export class Client {
   readonly schedule: Schedule;
   readonly cluster: Cluster;
   readonly #trace: Trace;
+  readonly #slowdown: number;
   /** The unanswered requests, each with a test of whether its process still runs. */
   readonly #pending: Map<Call, () => boolean> = new Map();
 
-  constructor(schedule: Schedule, trace: Trace, cluster: Cluster) {
+  /** @param slowdown multiplies the deadline of `call`, and every wait */
+  constructor(schedule: Schedule, trace: Trace, cluster: Cluster, slowdown = 1) {
+    this.#slowdown = slowdown;
     this.schedule = schedule;
     this.cluster = cluster;
     this.#trace = trace;
@@ -91,7 +94,7 @@ export class Client {
 
   /** Sends a request with the default deadline, and waits for its reply. */
   call(machine: Machine, ...commands: readonly CommandLine[]): Call {
-    const call = this.send(machine, commands, DEFAULT_TIMEOUT_MS);
+    const call = this.send(machine, commands, this.#slowdown * DEFAULT_TIMEOUT_MS);
     this.settle();
     return call;
   }
@@ -102,7 +105,7 @@ export class Client {
   }
 
   #waitWhile(condition: () => boolean): void {
-    const deadline = this.schedule.now + waitMaxUs;
+    const deadline = this.schedule.now + this.#slowdown * waitMaxUs;
     while (condition() && this.schedule.now < deadline) this.advance(1);
   }
 

@@ -15,7 +15,7 @@ import type { Start } from '../oracles/changes/replay.ts';
 import { type Dataset, storeKeyOf } from '../oracles/changes/replica-model.ts';
 import { isBefore, type SeenPage, type SeenRecord } from '../oracles/changes/sequence.ts';
 import { CLOCK_UNCERTAINTY_MS, wallOf } from '../oracles/oracle.ts';
-import { finalTimeoutMsOf, type Plan } from '../plans/plan-types.ts';
+import { finalTimeoutMsOf, type Plan, patienceOf } from '../plans/plan-types.ts';
 import type { Machine, SimulatedNode } from '../world/cluster.ts';
 import type { Trace } from '../world/trace.ts';
 import type { Client } from './client.ts';
@@ -194,7 +194,7 @@ export class FeedReaders {
           page.cursor,
         );
       };
-      this.ask(snapshotMsMax, request, done);
+      this.ask(patienceOf(this.#plan, snapshotMsMax), request, done);
     });
   }
 

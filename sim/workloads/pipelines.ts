@@ -9,7 +9,13 @@ import { Prng } from '../../src/base/prng.ts';
 import type { Session } from '../../src/commands/session/session.ts';
 import { isFaultFree } from '../oracles/fault-free.ts';
 import { formatReply } from '../oracles/linearizability/serial-order.ts';
-import { finalTimeoutMsOf, lastRequestMsOf, type Plan, raceWindowMsOf } from '../plans/plan-types.ts';
+import {
+  finalTimeoutMsOf,
+  lastRequestMsOf,
+  type Plan,
+  patienceOf,
+  raceWindowMsOf,
+} from '../plans/plan-types.ts';
 import type { Machine } from '../world/cluster.ts';
 import { type CommandLine, commandLayerOf, openSession, type Reply, sendOnSession } from '../world/resp.ts';
 import type { Micros } from '../world/schedule.ts';
@@ -186,7 +192,7 @@ export class Pipelines {
   settle(): void {
     const { schedule } = this.#client;
     const waiting = (): Connection[] => this.#connections.filter((each) => unansweredOf(each).length > 0);
-    const deadline = schedule.now + settleMsMax * 1000;
+    const deadline = schedule.now + patienceOf(this.#plan, settleMsMax) * 1000;
     while (waiting().length > 0 && schedule.now < deadline) this.#client.advance(5);
     for (const each of waiting())
       this.faults.push(`${each.name} got no reply to ${formatReply(unansweredOf(each)[0]!.words)}`);

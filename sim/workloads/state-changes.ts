@@ -248,9 +248,15 @@ export class StateChanges {
   finish(): void {
     const client = this.#client;
     const { present } = client.cluster;
-    const last = this.#send(this.#random.pick(present), 'add-password');
-    const deadline = client.schedule.now + 2 * finalTimeoutMsOf(this.#plan) * 1000;
-    while (last.answeredAt === Infinity && client.schedule.now < deadline) client.advance(5);
+    const origin = this.#random.pick(present);
+    const timeoutUs = finalTimeoutMsOf(this.#plan) * 1000;
+    const beganAt = client.schedule.now;
+    let last: Change;
+    // A change has the node's own timeout, which may be very short, so it is repeated for as long as other requests may take.
+    do {
+      last = this.#send(origin, 'add-password');
+      while (last.answeredAt === Infinity && client.schedule.now < beganAt + 2 * timeoutUs) client.advance(5);
+    } while (last.outcome === 'unknown' && client.schedule.now < beganAt + timeoutUs);
     if (last.outcome !== 'ok' || last.missed.length > 0) {
       this.#report(
         `after healing, ${describe(last)} ended with: ${last.error ?? `${last.outcome}, missed [${last.missed}]`}`,

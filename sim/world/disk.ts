@@ -254,6 +254,9 @@ export class SimDisk {
   }
 }
 
+/** The most entries that the engine returns at once. */
+const pageEntries = 10_000;
+
 export class SimStorage extends EngineStorage {
   /** Called when a batch is submitted. */
   onWrite: ((batch: readonly StorageWrite[]) => void) | undefined;
@@ -338,9 +341,14 @@ export class SimStorage extends EngineStorage {
 
   /** Returns all stored entries, or undefined if the engine cannot read them now. */
   all(): ReadonlyMap<ByteString, Uint8Array> | undefined {
+    const all = new Map<ByteString, Uint8Array>();
     try {
-      const entries = this.readRange({ from: '', to: '\xff\xff\xff', limit: 10_000 });
-      return new Map(entries.map(({ key, value }) => [key, value]));
+      for (let from = ''; ;) {
+        const entries = this.readRange({ from, to: '\xff\xff\xff', limit: pageEntries });
+        for (const { key, value } of entries) all.set(key, value);
+        if (entries.length < pageEntries) return all;
+        from = `${entries.at(-1)!.key}\0`;
+      }
     } catch (error) {
       if (error instanceof CodedError) return undefined;
       throw error;
