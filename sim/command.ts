@@ -18,8 +18,10 @@ import { bundleSimulator } from './bundle.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
 import { drawKnobs, withKnobs } from './knobs/knobs.ts';
 import { mutantNamed } from './mutants/load.ts';
+import { isFaultFree } from './oracles/fault-free.ts';
 import { livenessBias, ordinaryBias } from './plans/features.ts';
 import { drawPlan, hasDefaultSettings, type Plan, readPlan, writePlan } from './plans/plan.ts';
+import { slowdownOf } from './plans/plan-types.ts';
 import { type RunResult, runPlan } from './run.ts';
 import {
   MUTANT_SEARCHES,
@@ -103,7 +105,10 @@ function planOf(seed: number): Plan {
   // Small pages and steps make requests slower, which these plans would report.
   const hasTimeLimits = plan.liveness !== undefined || plan.failover !== undefined;
   const hasKnobs = !hasTimeLimits && (flags.knobs || new Prng(seed ^ 0x4b0b).chance(knobPlanShare));
-  return hasKnobs ? { ...plan, knobs: drawKnobs(seed, knobShare) } : plan;
+  if (!hasKnobs) return plan;
+  const slow = { ...plan, knobs: drawKnobs(seed, knobShare) };
+  // Without faults, no request may time out.
+  return isFaultFree(plan) ? { ...slow, requestTimeoutMs: slowdownOf(slow) * plan.requestTimeoutMs } : slow;
 }
 
 /** The flags that select plans and code, for child processes and replay commands. */

@@ -54,6 +54,7 @@ import { checkOverfill } from './final-checks/overfill.ts';
 import { checkPartialOutage } from './final-checks/partial-outage.ts';
 import { SmallCacheKeys } from './final-checks/small-cache-keys.ts';
 import { Coverage, type KeyCounts, type Tallies } from './monitors/coverage.ts';
+import { watchEarlyParts } from './monitors/early-parts.ts';
 import { FallbackMonitor } from './monitors/fallbacks.ts';
 import { DiskMonitor, type Phase } from './monitors/history.ts';
 import { withIndexCheck } from './monitors/kept-indexes.ts';
@@ -107,6 +108,7 @@ import {
   inspectTopologies,
   type KeyState,
 } from './world/inspection.ts';
+import { groupsOf } from './world/leaders.ts';
 import { Reachability } from './world/reachability.ts';
 import { OPERATIONS } from './world/resp.ts';
 import { Schedule } from './world/schedule.ts';
@@ -351,6 +353,7 @@ class Run {
     }
     this.#workload = new Workload(this.#schedule, this.#trace, this.#cluster, plan);
     this.#diskMonitor.reAdded = this.#workload.reAdded;
+    this.#diskMonitor.earlyElements = watchEarlyParts(this.#cluster, plan);
     this.#diskMonitor.isStaging = plan.parts?.unstagedPartsMax !== undefined;
     this.#foreignDisks = plan.faults.some(({ kind }) => kind === 'foreign')
       ? new ForeignDisks(
@@ -410,7 +413,7 @@ class Run {
     reachability.watch();
     const longWork = watchLongWork(this.#schedule, this.#cluster);
     const { fallbacks } = new FallbackMonitor(this.#schedule, this.#trace, this.#cluster, plan, reachability);
-    const cost = new WriteCost(this.#schedule, this.#cluster, plan.sites?.roundTripMs);
+    const cost = new WriteCost(this.#schedule, this.#cluster, plan.sites?.roundTripMs, slowdownOf(plan));
     if (isFaultFree(plan)) cost.calmSince = 0;
     for (const machine of this.#cluster.present) this.#cluster.start(machine.index);
     const startMs = startMsOf(plan);
@@ -675,6 +678,20 @@ class Run {
   #quiesce(): void {
     this.#advance(300);
     this.#awaitIdle();
+    if (slowdownOf(this.#plan) > 1) this.#awaitFollowers();
+  }
+
+  /** Waits until every replica has stored the rows of the entries that are committed now. A slow one may be seconds behind. */
+  #awaitFollowers(): void {
+    const deadline = this.#schedule.now + finalTimeoutMsOf(this.#plan) * 1000;
+    const replicas = this.#cluster.present.flatMap(({ node }) =>
+      node === undefined ? [] : [...groupsOf(node).members.values()].map(({ replica }) => replica),
+    );
+    for (const group of Map.groupBy(replicas, ({ group }) => group.id).values()) {
+      const commit = Math.max(...group.map(({ log }) => log.commit));
+      while (group.some(({ log }) => log.storedApplied < commit) && this.#schedule.now < deadline)
+        this.#advance(20);
+    }
   }
 
   /**

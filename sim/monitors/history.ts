@@ -108,6 +108,8 @@ export interface OpRecord {
    * pipeline.
    */
   readonly deadlines: number;
+  /** The request before it in its pipeline. */
+  previous?: Pick<OpRecord, 'returnedAt'> | undefined;
   /** For `versions`: the ids in all returned values, ascending. */
   seenAll: readonly number[];
   /** For a write under policy `siblings`: the ids of the values that its context covers. */
@@ -188,6 +190,8 @@ export class DiskMonitor {
    * Requests whose elements were re-added. They may have many timestamps, and `timestamps` holds the earliest.
    */
   reAdded: ReadonlySet<number> = new Set();
+  /** See `early-parts.ts`. */
+  earlyElements: ReadonlySet<number> = new Set();
   /** True while the rows of a log entry are being processed. */
   #isLogged = false;
   /** For each row key, the greatest timestamp of a tombstone or expiring row. */

@@ -43,7 +43,7 @@ interface Written {
 /** A replica's log at one poll. */
 interface Poll {
   readonly at: Micros;
-  /** The index of its last entry. */
+  /** Its commit index. Later entries must be retained, however long they wait. */
   readonly index: number;
   /** The time up to `at`, without the intervals between polls throughout which a member of the group waited for one write. */
   readonly unstalledUs: Micros;
@@ -65,8 +65,8 @@ export class WriteCost {
   #retained: string | undefined = undefined;
 
   /** Create it before any node starts. */
-  constructor(schedule: Schedule, cluster: Cluster, roundTripMs = 0) {
-    this.#retainedUs = retainedBaseUs + retainedRoundTrips * 1000 * roundTripMs;
+  constructor(schedule: Schedule, cluster: Cluster, roundTripMs = 0, slowdown = 1) {
+    this.#retainedUs = slowdown * retainedBaseUs + retainedRoundTrips * 1000 * roundTripMs;
     this.#schedule = schedule;
     this.#cluster = cluster;
     this.#written = cluster.machines.map(() => ({ total: 0, receipts: 0 }));
@@ -102,7 +102,7 @@ export class WriteCost {
         const polls = this.#polls.getOrInsert(replica, []);
         const isStalled = stalled.some((machine) => replica.group.members.includes(machine.id));
         const unstalledUs = (polls.at(-1)?.unstalledUs ?? 0) + (isStalled ? 0 : pollIntervalUs);
-        polls.push({ at: now, index: last.index, unstalledUs });
+        polls.push({ at: now, index: replica.log.commit, unstalledUs });
         this.#entries = Math.max(this.#entries, last.index);
         const isOld = (poll: Poll): boolean => poll.unstalledUs <= unstalledUs - retainedUs;
         const old = polls.findLast(isOld);

@@ -238,8 +238,9 @@ class CollectionChecker {
     return !this.#removedBy(added).includes(returned.id) || this.#mayOutlast(returned.id, added);
   }
 
-  /** Returns true if the element has a re-add that `remover` may not have observed. */
+  /** Returns true if the element has a re-add that `remover` may not have observed, or was ahead of the head row that it deleted. */
   #mayOutlast(id: number, remover: OpRecord): boolean {
+    if (remover.collection!.operation === 'clear' && this.#run.diskMonitor.earlyElements.has(id)) return true;
     const isSeen = (reAdd: OpRecord): boolean =>
       this.#isSerialized && reAdd.outcome === 'ok' && reAdd.returnOrder < remover.invokeOrder;
     return this.#reAdds.get(id)?.every(isSeen) === false;

@@ -1,6 +1,6 @@
 /** Identifies fault-free plans, which the oracles check more strictly. */
 
-import type { Plan } from '../plans/plan-types.ts';
+import { isDiskSlow, type Plan } from '../plans/plan-types.ts';
 
 /** Returns true if the plan has no faults, and nothing slow enough to look like one. */
 export function isFaultFree(plan: Plan): boolean {
@@ -13,16 +13,13 @@ export function isFaultFree(plan: Plan): boolean {
     ) &&
     plan.network.tailShare === 0 &&
     !isDiskSlow(plan) &&
+    !mayTimeOutOnDisk(plan) &&
     plan.requestsMax > 100 &&
     plan.network.queueFramesMax > 100
   );
 }
 
-/**
- * One update batch of a busy collection fills such a small WAL file. The next write then waits for a memtable
- * flush and value-log garbage collection, which take dozens of disk operations. Such writes were measured at
- * 350 ms, and a request may need several.
- */
-function isDiskSlow({ disk: { delayMeanUs, logBytes }, requestTimeoutMs }: Plan): boolean {
-  return logBytes <= 4096 && (delayMeanUs > 2000 || (delayMeanUs === 2000 && requestTimeoutMs < 350));
+/** With such small WAL files, even a disk that is not slow was measured to delay a write by 350 ms. */
+function mayTimeOutOnDisk({ disk, requestTimeoutMs }: Plan): boolean {
+  return disk.logBytes <= 4096 && disk.delayMeanUs === 2000 && requestTimeoutMs < 350;
 }

@@ -124,6 +124,7 @@ function requestsOf({ history, transfers }: RunRecord): Served[] {
         node: op.node,
         invokedAt: op.invokedAt,
         returnedAt: op.outcome === 'pending' ? op.invokedAt : op.returnedAt,
+        previous: op.previous,
         code: op.code,
         error: op.outcome === 'ok' ? undefined : op.code || op.outcome,
         name: describeOp(op),

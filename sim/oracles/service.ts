@@ -16,7 +16,7 @@ import type { RunRecord } from './oracle.ts';
 
 /** A request of any workload. Without `deadlines`, it has no deadline that the oracles know. */
 export type Request = Pick<OpRecord, 'node' | 'invokedAt' | 'returnedAt'> &
-  Partial<Pick<OpRecord, 'kind' | 'code' | 'deadlines' | 'isForeign' | 'hasId'>>;
+  Partial<Pick<OpRecord, 'kind' | 'code' | 'deadlines' | 'previous' | 'isForeign' | 'hasId'>>;
 
 type World = Pick<RunRecord, 'plan' | 'health' | 'lackedMajority' | 'longWork'> &
   Partial<Pick<RunRecord, 'liveness'>>;
@@ -51,9 +51,12 @@ export function isFailureExcused({ health }: Pick<World, 'health'>, request: Req
 /** Returns how many milliseconds a request may take, or infinity if nothing limits that. */
 export function timeLimitMs(world: World, request: Request): number {
   const { plan, health } = world;
-  const { node, invokedAt, returnedAt, deadlines } = request;
-  if (plan.liveness !== undefined && !health.had(node, FAULTS, invokedAt, returnedAt))
-    return PAUSE_MS_MAX + doubleFaultMs(world, request);
+  const { node, invokedAt, returnedAt, deadlines, previous } = request;
+  if (plan.liveness !== undefined && !health.had(node, FAULTS, invokedAt, returnedAt)) {
+    // A pipeline takes effect in order, so a request's own time begins with the reply before it.
+    const queuedMs = ((previous?.returnedAt ?? 0) - invokedAt) / 1000;
+    return PAUSE_MS_MAX + Math.max(queuedMs, doubleFaultMs(world, request));
+  }
   // A request with an id moves from node to node, and a foreign flush waits for commands that the history lacks.
   if (deadlines === undefined || request.hasId || request.isForeign) return Infinity;
   // A timer needs only the CPU, so no other impairment excuses a late reply.

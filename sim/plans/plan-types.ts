@@ -257,11 +257,19 @@ export function startMsOf({ sites, isFoundingDisturbed, changes }: Plan): number
 }
 
 /**
- * Returns how many times longer all work may take after healing. Under knobs, a page may hold one row and a disk write one entry,
- * so the product is slow by design. Those plans show that work ends, and the others that it ends in time.
+ * Returns true for the smallest WAL files on the slowest disk. One update batch of a busy collection fills such a file. The next
+ * write then waits for a memtable flush and value-log garbage collection, which take dozens of disk operations.
  */
-export function slowdownOf({ knobs }: Plan): number {
-  return knobs === undefined ? 1 : 10;
+export function isDiskSlow({ disk }: Plan): boolean {
+  return disk.logBytes <= 4096 && disk.delayMeanUs > 2000;
+}
+
+/**
+ * Returns how many times longer all work may take after healing. Under knobs, a page may hold one row and a disk write one entry,
+ * and a slow disk stores some 50 KB a second. Such plans show that work ends, and the others that it ends in time.
+ */
+export function slowdownOf(plan: Plan): number {
+  return plan.knobs !== undefined || isDiskSlow(plan) ? 10 : 1;
 }
 
 /** The timeout of requests after healing, in milliseconds: a node's default, since the plan's own may be very short. */

@@ -130,6 +130,7 @@ export class Workload {
       deadlines += deadlinesOf(this.#plan, op);
       return this.#record(machine, op, deadlines, options);
     });
+    for (const [at, record] of records.entries()) record.previous = records[at - 1];
     if (ops.length === 1 && this.#trySendWithId(machine, ops[0]!, records[0]!)) return records;
     this.#cluster.input(machine, (node) => {
       const exchanges = ops.flatMap((op, at) => this.#prepare(node, op, records[at]!, options));

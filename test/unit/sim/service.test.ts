@@ -97,6 +97,7 @@ describe('the time limit', () => {
 
   it('is two seconds in a liveness plan, except at the faulty node', () => {
     assert.equal(limitOf({ liveness: {} }, { longWork: [11e6] }, { hasId: true }), 2000);
+    assert.equal(limitOf({ liveness: {} }, {}, { previous: { returnedAt: 10.5e6 } }), 2500);
     assert.equal(limitOf({ liveness: {} }, impaired('degraded')), 1070);
   });
 });
