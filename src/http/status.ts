@@ -2,7 +2,7 @@
  * `GET /status`: this node's status (`src/node/api/status.ts`) as JSON, with the version and state of the
  * process.
  *
- * The schema is the contract that `dure status` relies on. docs/reference/metrics.md has an example.
+ * The schema is the contract that `dure status` relies on. docs/reference/status.json is an example.
  */
 
 import { EVICTION_POLICIES } from '../node/api/eviction.ts';

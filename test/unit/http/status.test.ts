@@ -243,12 +243,7 @@ test('the groups and the remembered updates are served, with a bounded number of
   assert.equal(lines.filter((line) => line.startsWith('dure_group_leader{')).length, 16);
 });
 
-test('docs/reference/metrics.md names every section of the schema, and its example has only known fields', () => {
-  const text = readFileSync(new URL('../../../docs/reference/metrics.md', import.meta.url), 'utf8');
-  const section = text.split(/^## /m).find((one) => one.startsWith('`GET /status`'))!;
-  const example = /```json\n([\s\S]*?)```/.exec(section)?.[1];
-  assert.ok(example !== undefined, 'there is an example');
-  const names = namesOf(STATUS_SCHEMA) as object;
-  assert.partialDeepStrictEqual(names, namesIn(JSON.parse(example)));
-  for (const name of Object.keys(names)) assert.match(section, new RegExp(`["\`]${name}["\`[]`), name);
+test('the example docs/reference/status.json has exactly the names of the schema', () => {
+  const example = readFileSync(new URL('../../../docs/reference/status.json', import.meta.url), 'utf8');
+  assert.deepEqual(namesIn(JSON.parse(example)), namesOf(STATUS_SCHEMA));
 });

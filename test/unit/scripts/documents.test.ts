@@ -123,11 +123,11 @@ describe('the English manual without the command reference', () => {
   const pages = documents.filter((file) => /^docs\/(?!reference\/commands\.md$).*(?<!\.ko)\.md$/.test(file));
   const forUsers = pages.filter((file) => !file.startsWith('docs/internals/'));
 
-  test('has at most 68,200 words', () => {
+  test('has at most 65,000 words', () => {
     assert.ok(pages.length > 60, `${pages.length} pages`);
     // This counts as `wc -w` does.
     const words = pages.map(read).join('\n').match(/\S+/g)!.length;
-    assert.ok(words <= 68_200, `${words} words`);
+    assert.ok(words <= 65_000, `${words} words`);
   });
 
   test('names weaker policies in its guides only for features that need one', () => {
