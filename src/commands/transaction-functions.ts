@@ -30,7 +30,7 @@ import { LOAD, LOAD_TRANSACTION } from './load/transaction.ts';
 import { COMMANDS } from './metadata.ts';
 import { Statistics } from './monitoring/statistics.ts';
 import { executeStepOnce, recordOfStep } from './once/exec-steps.ts';
-import type { IdempotencyRecord } from './once/idempotency-records.ts';
+import { type IdempotencyRecord, keysOfRecord } from './once/idempotency-records.ts';
 import {
   CLAIM,
   CLAIM_TRANSACTION,
@@ -424,7 +424,8 @@ function keysOfAll(watched: readonly WatchedKey[], steps: readonly Step[]): read
   const all: Set<ByteString> = new Set();
   for (const { key } of watched) all.add(key);
   for (const { keys } of steps) for (const key of keys) all.add(key);
-  for (const { record } of steps) if (record !== undefined) all.add(record.key);
+  for (const { record } of steps)
+    for (const key of record === undefined ? [] : keysOfRecord(record)) all.add(key);
   return [...all];
 }
 

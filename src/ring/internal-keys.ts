@@ -28,6 +28,11 @@ export function idempotencyRecordKeyOf(beside: ByteString, name: ByteString): By
   return `${databasePrefix(databaseOf(beside))}${marker}${hashTagOf(slotOf(beside))}${name}`;
 }
 
+/** Returns the index at which the name begins in the key of an idempotency record. */
+export function recordNameIndexOf(key: ByteString): number {
+  return key.indexOf(marker) + marker.length + '{..}'.length;
+}
+
 /** Returns a hash tag of the slot, with its braces. */
 export function hashTagOf(slot: number): ByteString {
   tags ??= findTags();

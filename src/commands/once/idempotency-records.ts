@@ -11,7 +11,7 @@ import { ByteReader, type ByteString, byteString, bytesOf, transientWriter } fro
 import type { KeysView, NodeApi } from '../../node/api/api.ts';
 import { isLinearizablePolicy, isLoggedPolicy, type Policy } from '../../policy/policy.ts';
 import { ErrorReply } from '../../resp/value.ts';
-import { idempotencyRecordKeyOf } from '../../ring/internal-keys.ts';
+import { idempotencyRecordKeyOf, recordNameIndexOf } from '../../ring/internal-keys.ts';
 import type { Table } from '../../ring/table.ts';
 import { COLLECTION_BYTES_MAX } from '../../rows/collection.ts';
 import { KIND_STRING } from '../../rows/row.ts';
@@ -98,14 +98,22 @@ function keyOfKind(beside: ByteString, isLinearizable: boolean, name: ByteString
   return idempotencyRecordKeyOf(beside, (isLinearizable ? 'C' : 'A') + name);
 }
 
+/**
+ * Returns the rows that an attempt reads: its own, and that of the other kind. A change of the policy, or the first site, changes the
+ * kind, and may fall between two attempts.
+ */
+export function keysOfRecord({ key }: IdempotencyRecord): ByteString[] {
+  const at = recordNameIndexOf(key);
+  return [key, key.slice(0, at) + (key[at] === 'C' ? 'A' : 'C') + key.slice(at + 1)];
+}
+
 /** Returns the recorded reply, an error if the request must not run, or undefined if it has not run yet. */
-export function readRecord(
-  view: KeysView,
-  { key, time }: IdempotencyRecord,
-): Uint8Array | ErrorReply | undefined {
-  if (key.length + timeBytes > view.pairBytesMax) return errorNoRoom;
-  const value = view.get(key)?.value;
-  if (value !== undefined) {
+export function readRecord(view: KeysView, record: IdempotencyRecord): Uint8Array | ErrorReply | undefined {
+  const { time } = record;
+  if (record.key.length + timeBytes > view.pairBytesMax) return errorNoRoom;
+  for (const key of keysOfRecord(record)) {
+    const value = view.get(key)?.value;
+    if (value === undefined) continue;
     const recordedTime = new ByteReader(value).f64();
     if (recordedTime > time) return errorSuperseded;
     if (recordedTime === time) return value.length > timeBytes ? value.slice(timeBytes) : errorNotRecorded;

@@ -22,6 +22,7 @@ import {
   decodeRecord,
   encodeRecord,
   type IdempotencyRecord,
+  keysOfRecord,
   readRecord,
   writeRecord,
 } from './idempotency-records.ts';
@@ -35,7 +36,7 @@ export function conditionalOnceTransaction(conditional: TransactionFunction): Tr
   return {
     keysOf: ([record = BYTES_EMPTY, ...args], key) => [
       ...conditional.keysOf(args, key),
-      decodeRecord(record).key,
+      ...keysOfRecord(decodeRecord(record)),
     ],
     run(view, [encoded = BYTES_EMPTY, ...args], key): UpdateReply {
       const record = decodeRecord(encoded);
@@ -54,7 +55,7 @@ export function conditionalOnceTransaction(conditional: TransactionFunction): Tr
 
 /** Takes an idempotency record and a request's fingerprint, and replies with the first fingerprint that it was given. */
 export const CLAIM: TransactionFunction = {
-  keysOf: ([record = BYTES_EMPTY]) => [decodeRecord(record).key],
+  keysOf: ([record = BYTES_EMPTY]) => keysOfRecord(decodeRecord(record)),
   run(view, [encoded = BYTES_EMPTY, fingerprint = BYTES_EMPTY]): UpdateReply {
     const record = decodeRecord(encoded);
     if (readRecord(view, record) === undefined) writeRecord(view, record, fingerprint);

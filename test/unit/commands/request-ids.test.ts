@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { isKey } from '../../../src/adapters/storage/counted-rows.ts';
 import { bytesOf } from '../../../src/base/bytes.ts';
+import { recordKeyFor } from '../../../src/commands/once/idempotency-records.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { KeyAssembler, MemoryPartStore } from '../../../src/node/services/snapshots/key-assembler.ts';
 import { POLICY_PRESETS, policyFor } from '../../../src/policy/policy.ts';
@@ -110,6 +111,28 @@ describe('a request id', () => {
     assert.equal(ask(second, once('FIRST', 'INCR {t}n')), ':1|');
     assert.equal(ask(third, once('RETRY', 'INCR {t}n')), ':1|');
   });
+
+  const changesOfKind: Record<string, (cluster: CommandCluster) => void> = {
+    'the cluster gets its first site': (cluster) =>
+      cluster.node('n2').changeTopology({ kind: 'site', name: 'eu', role: 'full' }, assert.ifError),
+    'the key gets a policy of its own': (cluster) => cluster.client('n2').send('DURE.POLICY SET {t} PC/EC'),
+  };
+  for (const [name, change] of Object.entries(changesOfKind)) {
+    it(`runs a command once if ${name} between two attempts`, () => {
+      const { ask, second, third, cluster } = setUp();
+      const recordKey = (): string =>
+        recordKeyFor(cluster.node('n1'), '{t}', cluster.node('n1').policyOf('{t}'), 'a');
+      const commands = ['INCR {t}n', 'DURE.TRANSACT {t}m INCRBY 1'];
+      const replies = commands.map((command) => ask(second, once('FIRST', command, command)));
+      const keyBefore = recordKey();
+      change(cluster);
+      cluster.advance(3000, 50);
+      assert.notEqual(recordKey(), keyBefore);
+      for (const [at, command] of commands.entries())
+        assert.equal(ask(third, once('RETRY', command, command)), replies[at]);
+      assert.equal(ask(third, 'MGET {t}n {t}m'), '*2|$1|1|$1|1|');
+    });
+  }
 
   it("runs a command once, wherever the leader dies in it as the client's node", () => {
     const outcomes = new Set<string>();
