@@ -229,8 +229,10 @@ export class Detours implements Transport, TransportHandler {
   /** Only the first intermediate node may use a detour of its own, so a path has two at most, and no frame can loop. */
   #forward(frame: Uint8Array, { source, target, type }: DetourFrame, from: NodeId): void {
     const isFirst = from === source;
-    const next = (isFirst ? this.viaOf(target) : undefined) ?? target;
-    if (next !== source && this.#isConnected(next) && this.#transport.send(next, frame)) return;
+    const via = isFirst ? this.viaOf(target) : undefined;
+    // A detour through the source is of no use to the source, but the direct connection may be.
+    const next = via === undefined || via === source ? target : via;
+    if (this.#isConnected(next) && this.#transport.send(next, frame)) return;
     if (isFirst && (type === 'probe' || type === 'envelope'))
       this.#sendOn(source, {
         type: 'unreachable',

@@ -2,10 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { bytesOf } from '../../../../src/base/bytes.ts';
 import { NODE_LIMITS_DEFAULT } from '../../../../src/node/api/options.ts';
 import { Detours } from '../../../../src/node/cluster/peers/detours.ts';
 import { PeerProcess } from '../../../../src/node/cluster/peers/peer-process.ts';
-import { decodeDetourFrame, encodeDetourFrame } from '../../../../src/wire/detour-frames.ts';
+import { decodeDetourFrame, encodeDetourFrame, encodeEcho } from '../../../../src/wire/detour-frames.ts';
 import { GrayCluster } from '../../../support/gray-cluster.ts';
 import { messageNames, type PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient, shown } from '../../../support/pumped-commands.ts';
@@ -239,6 +240,18 @@ describe('the search for a detour', () => {
       advanceUntil(cluster, () => call.isDone, 100);
       assert.deepEqual([call.error, fallbacks()], [undefined, 0]);
     }
+  });
+
+  it('is forwarded directly by a member whose own detour leads through the searching node', () => {
+    const { detours, probed } = beginSearch(1);
+    const receive = (type: 'echo' | 'probe', source: string, target: string, body: Uint8Array): void =>
+      detours.frame('m0', encodeDetourFrame({ type, source, target, number: 1, body }, 2));
+    detours.peerDown('lost', 'closed');
+    receive('echo', 'lost', 'self', encodeEcho(bytesOf('m0')));
+    detours.peerUp('lost');
+    assert.equal(detours.viaOf('lost'), 'm0');
+    receive('probe', 'm0', 'lost', bytesOf('self'));
+    assert.deepEqual(probed, ['m0', 'lost']);
   });
 
   it('tries a member that connects meanwhile', () => {
