@@ -238,6 +238,7 @@ export class Services {
         groups.members.lostData(false);
       },
       isAnyLogRecovering: () => groups.members.isAnyRecovering,
+      hasLatestEpoch: () => this.topologyHandler.isCaughtUp,
     });
     this.hints = new HintHandler(
       contextWith({ hints, peerRecords, inFlight, throttle, clusterLane, groups }),

@@ -104,6 +104,7 @@ export interface DiskLossListener {
   onAllLost(): void;
   /** See `DiskLossEvents`. */
   isAnyLogRecovering(): boolean;
+  hasLatestEpoch(): boolean;
 }
 
 export class DiskLossDetector implements FamilyHandler {
@@ -142,6 +143,7 @@ export class DiskLossDetector implements FamilyHandler {
       stored: (error) => this.#reserved(error),
       diskReplaced: () => listener.onAllLost(),
       isAnyLogRecovering: () => listener.isAnyLogRecovering(),
+      hasLatestEpoch: () => listener.hasLatestEpoch(),
     });
   }
 

@@ -34,6 +34,7 @@ export interface DiskLossEvents {
   diskReplaced(): void;
   /** Returns true while a log has yet to get back the entries that this node may have acknowledged. */
   isAnyLogRecovering(): boolean;
+  hasLatestEpoch(): boolean;
 }
 
 export class DiskLoss {
@@ -151,9 +152,21 @@ export class DiskLoss {
     });
   }
 
+  /**
+   * An empty disk starts with an old epoch. If the node had partitions then, their rebuild teaches it the later ones. If it had none,
+   * it must first hear from every member, or it would gain its partitions without counting as lost.
+   */
+  get #isOver(): boolean {
+    const { readiness, identity } = this.#context;
+    if (!readiness.isFull || this.#events.isAnyLogRecovering()) return false;
+    return (
+      this.#rebuild.partitions.length > 0 || (identity.haveAllPeersReported && this.#events.hasLatestEpoch())
+    );
+  }
+
   tick(now: number): void {
     const { readiness } = this.#context;
-    if (readiness.lossId !== undefined && readiness.isFull && !this.#events.isAnyLogRecovering()) {
+    if (readiness.lossId !== undefined && this.#isOver) {
       readiness.lossId = undefined;
       this.#storeLossIdAt = now;
     }

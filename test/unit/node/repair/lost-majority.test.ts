@@ -14,11 +14,12 @@ import { nodesWithMutant } from '../../../support/mutant-nodes.ts';
 import {
   PumpedCluster,
   type PumpedOptions,
+  pumpedMember,
   textBody,
   textOf,
   updatesForTests,
 } from '../../../support/pumped-cluster.ts';
-import { advanceUntil } from '../../../support/pumped-faults.ts';
+import { advanceUntil, cutBetween } from '../../../support/pumped-faults.ts';
 import type { UpdateFunction } from '../../../support/update-functions.ts';
 import type { Call } from '../../../support/watched-calls.ts';
 
@@ -263,6 +264,59 @@ describe('two lost disks of three', () => {
     cluster.acceptAndRebuild();
     assert.equal(cluster.get(first!, 'k'), 'v');
   });
+});
+
+describe('a joined node that starts again with the epoch of its admission', () => {
+  const delays: Record<string, (cluster: LossCluster) => void> = {
+    'learns the latest epoch late': (cluster) => {
+      for (const id of ['n1', 'n2', 'n3']) cluster.hold(id, 'n4');
+      cluster.wait(500);
+      const { topology } = cluster.node('n4');
+      assert.deepEqual(
+        [topology.phase, cluster.machine('n4').events.includes('disk-lost-rows')],
+        ['enrol', true],
+      );
+      cluster.releaseAll();
+    },
+    'restarts without peers': (cluster) => {
+      cutBetween(cluster, 'n4', 'n1', 'n2', 'n3');
+      cluster.reboot('n4');
+      cluster.wait(1500);
+      cluster.healAll();
+    },
+  };
+  for (const [name, delay] of Object.entries(delays)) {
+    test(`counts as lost, although it had no partitions then, and ${name}`, () => {
+      const cluster = new LossCluster();
+      const join = cluster.call<never>('join');
+      cluster.node('n1').changeTopology({ kind: 'join', member: pumpedMember('n4') }, join.done);
+      cluster.ended(join);
+      cluster.add('n4', cluster.node('n1').topology);
+      advanceUntil(
+        cluster,
+        () => cluster.ids.every((id) => cluster.node(id).topology.phase === 'steady'),
+        20_000,
+      );
+      const replicasOf = (key: string): readonly string[] =>
+        cluster.node('n1').topology.read.preferenceList(slotOf(key));
+      const key = Array.from({ length: 100 }, (_, at) => `key ${at}`).find((each) =>
+        replicasOf(each).includes('n4'),
+      )!;
+      const [behind, other] = replicasOf(key).filter((id) => id !== 'n4') as [string, string];
+      cluster.writeWithout(behind, key);
+      cluster.kill(other);
+      cluster.kill('n4');
+      cluster.restart(behind);
+      cluster.wipe('n4');
+      delay(cluster);
+      cluster.wipe(other);
+      assert.deepEqual(
+        cluster.untilRefusing().disks.map(({ node }) => node),
+        [other, 'n4'],
+      );
+      cluster.assertKeyRefused(key);
+    });
+  }
 });
 
 describe('the acceptance', () => {
