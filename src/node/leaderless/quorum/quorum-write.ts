@@ -462,10 +462,13 @@ export class QuorumWrite extends InFlightRequest implements WriteProgress {
     if (this.#lane.node.links.isLive(peer)) this.peerRecovered(peer);
   }
 
-  /** An unanswered write also turns to a replica that has missed the row, because the disks of the awaited ones may hang. */
+  /**
+   * The write also turns to a replica that has missed the row, because the disks of the awaited ones may hang. So does one that is
+   * answered: another row of its transaction may have a larger W, and the replica would get only that row.
+   */
   override peerRecovered(peer: NodeId): void {
     if (this.#tracker.takeResend(peer)) this.#resend(peer);
-    else if (this.#done !== undefined && this.#tracker.takeMissed(peer)) this.#sendTo(peer, this.#row!);
+    else if (this.#tracker.takeMissed(peer)) this.#sendTo(peer, this.#row!);
   }
 
   /** The acknowledgement may have been lost. A replica acknowledges a repeated row again. */

@@ -307,6 +307,8 @@ describe('reads while a partition moves', () => {
       cluster.pump();
       dropFrom(cluster, 'n4', 'n1', 'n2', 'n3');
       cluster.releaseAll();
+      // Over a detour, the write would reach n1 and n2 after all.
+      cluster.disableDetours();
       for (const other of ['n1', 'n2']) {
         cluster.cut('n4', other);
         cluster.cut(other, 'n4');

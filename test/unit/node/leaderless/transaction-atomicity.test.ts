@@ -119,6 +119,22 @@ describe('a transaction on keys with different write quorums', () => {
     assert.match(shown(answer), /OK/);
     assert.equal(cluster.mustRead('n3', 'all{t}'), '1');
   });
+
+  it('goes entirely to a replica that returns when only some of its rows have their quorum', () => {
+    const rules = [{ prefix: 'two', policy: { r: 1, w: 2, strict: false, leaderless: true } }];
+    const cluster = newCluster({ policy: 'PA/EL', rules }).settled(100);
+    const tag = `{${cluster.keyOf('n1')}}`;
+    cluster.kill('n3');
+    cluster.pump();
+    cluster.machine('n2').storage.automatic = false;
+    const exec = cluster.client('n1').send('MULTI', `SET one${tag} 1`, `SET two${tag} 1`, 'EXEC');
+    cluster.advance(20);
+    assert.ok(exec.pending);
+    cluster.restart('n3');
+    assert.equal(shown(exec), '*2|+OK|+OK|');
+    assert.equal(cluster.client('n3').askAndWait(`MGET one${tag} two${tag}`), '*2|$1|1|$1|1|');
+    cluster.finish();
+  });
 });
 
 describe('a transaction with a key that cannot be read', () => {
