@@ -135,6 +135,8 @@ function unsubscribing(kind: TopicKind, word: string): (call: Call) => void {
           ? replies
           : [new PushReply([word, null, subscriptions?.countOf(kind) ?? 0])];
       });
+      // A RESP2 client that leaves subscribed mode in a transaction would take a message after EXEC for its next reply.
+      if (first.session.protocol === 2 && subscriptions?.size === 0) subscriptions.order.discard();
       for (const [at, call] of calls.entries()) sendConfirmations(call, answers[at]!);
     };
     const all = calls.some(({ args }) => args.length === 1) ? known : calls.flatMap(namesOf);

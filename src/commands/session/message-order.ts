@@ -62,6 +62,11 @@ export class MessageOrder {
     for (const { messages } of this.#started) for (const held of messages.splice(0)) this.#push(held.bytes);
   }
 
+  /** Drops the messages that would follow the reply to the most recently started command. */
+  discard(): void {
+    for (const { bytes } of this.#started.at(-1)?.messages.splice(0) ?? []) this.#heldBytes -= bytes.length;
+  }
+
   #release(): void {
     while (this.#started[0]?.isDone) {
       const { complete, reply, messages } = this.#started.shift()!;

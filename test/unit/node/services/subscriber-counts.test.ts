@@ -239,6 +239,26 @@ describe('an UNSUBSCRIBE in a transaction', () => {
       assert.deepEqual(client.client.messages, []);
     });
   }
+
+  it('is followed by no earlier message either, if a RESP2 client leaves subscribed mode', () => {
+    const cluster = new CommandCluster().settled(1000, 50);
+    const client = cluster.client('n1');
+    const { pubsub } = cluster.node('n1');
+    const unsubscribe = pubsub.unsubscribe.bind(pubsub);
+    pubsub.unsubscribe = (...args) => {
+      pubsub.unsubscribe = unsubscribe;
+      cluster.hold('n3', 'n1');
+      unsubscribe(...args);
+    };
+    const exec = client.send('MULTI', 'SUBSCRIBE a', 'PSUBSCRIBE p*', 'UNSUBSCRIBE', 'PUNSUBSCRIBE', 'EXEC');
+    cluster.pump();
+    // The pattern is still subscribed while UNSUBSCRIBE waits for n3.
+    assert.equal(cluster.client('n2').ask('PUBLISH p1 x'), ':1|');
+    cluster.releaseAll();
+    cluster.pump();
+    assert.match(shown(exec), /punsubscribe\|\$2\|p\*\|:0\|$/);
+    assert.deepEqual(client.client.messages, []);
+  });
 });
 
 describe('announcements', () => {
