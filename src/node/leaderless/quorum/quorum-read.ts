@@ -427,6 +427,8 @@ export class QuorumRead extends InFlightRequest {
     // A replica that has reported a corrupt row would reduce the quorum a second time.
     if (this.#corruptToleratedMax > 0) return;
     this.#awaitReplies(now, Number.POSITIVE_INFINITY);
+    // A replica that is still not ready refuses again, and must count once.
+    this.#notReady = this.#localNotReady ? 1 : 0;
     for (const peer of this.#plan.replicas) {
       const link = this.#lane.node.links.get(peer);
       if (link?.live !== true || this.#waiting.includes(peer)) continue;
