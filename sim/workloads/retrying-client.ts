@@ -5,6 +5,7 @@
 
 import { INTER_SITE_TRIPS } from '../../src/node/execution/admission/admission.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
+import type { Plan } from '../plans/plan-types.ts';
 import { EPOCH_MS } from '../world/clock.ts';
 import type { Cluster, Machine } from '../world/cluster.ts';
 import { type CommandLine, type Reply, sendPipeline } from '../world/resp.ts';
@@ -13,8 +14,11 @@ import type { Schedule } from '../world/schedule.ts';
 /** How long an attempt may stay unanswered, and the pause after a failed one, in microseconds. */
 const attemptUs = 700_000;
 const pauseUs = 20_000;
-/** No attempt starts later than this after the first, in microseconds. */
-const retryForUs = 3_000_000;
+/**
+ * No attempt starts later than this after the first, in microseconds. Where no request may fail, the client outlasts the queue of
+ * a busy wide leader, for which a node extends its own deadline too.
+ */
+const retryForUs = { usual: 3_000_000, singleFault: 15_000_000 } as const;
 
 const temporaryCodes: ReadonlySet<string> = new Set(['UNKNOWN', 'TRYAGAIN', 'LOADING', 'MOVED']);
 const errorInDoubt = new ErrorReply('UNKNOWN', 'the client gave up, and an attempt may have run');
@@ -39,19 +43,19 @@ export class RetryingClient {
   readonly #requests: Set<RetriedRequest> = new Set();
   readonly #freeIds: string[] = [];
   readonly #interSiteUs: number;
+  readonly #retryForUs: number;
   #latestTime = 0;
 
-  /**
-   * @param machineFrom returns the first machine that serves clients, starting at an index
-   * @param roundTripMs between sites, or 0. The client's waits grow with it as a node's deadline does
-   */
+  /** @param machineFrom returns the first machine that serves clients, starting at an index */
   constructor(
     schedule: Schedule,
     cluster: Cluster,
     machineFrom: (index: number) => Machine | undefined,
-    roundTripMs: number,
+    { sites, failover }: Plan,
   ) {
-    this.#interSiteUs = INTER_SITE_TRIPS * roundTripMs * 1000;
+    // The client's waits grow with the distance of sites, as a node's deadline does.
+    this.#interSiteUs = INTER_SITE_TRIPS * (sites?.roundTripMs ?? 0) * 1000;
+    this.#retryForUs = failover === 'single' ? retryForUs.singleFault : retryForUs.usual;
     this.#schedule = schedule;
     this.#cluster = cluster;
     this.#machineFrom = machineFrom;
@@ -63,7 +67,7 @@ export class RetryingClient {
     const request: RetriedRequest = {
       ...{ id: this.#freeIds.pop() ?? `id${this.#requests.size}`, time: this.#latestTime, command, done },
       ...{
-        giveUpAt: now + retryForUs + this.#interSiteUs,
+        giveUpAt: now + this.#retryForUs + this.#interSiteUs,
         attempts: 0,
         machine: undefined,
         isInDoubt: false,

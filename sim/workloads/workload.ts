@@ -89,12 +89,7 @@ export class Workload {
     this.#schedule = schedule;
     this.#trace = trace;
     this.#cluster = cluster;
-    this.#retrying = new RetryingClient(
-      schedule,
-      cluster,
-      (index) => this.#machineFor(index),
-      plan.sites?.roundTripMs ?? 0,
-    );
+    this.#retrying = new RetryingClient(schedule, cluster, (index) => this.#machineFor(index), plan);
     cluster.onEnd = (machine) => this.#ended(machine);
   }
 
