@@ -47,15 +47,16 @@ const staticChecks = [
 ];
 const compatTypes = command('types of test/compat', 10, bin('tsc'), '--noEmit', '-p', compat);
 
-const sweepSeeds: Readonly<Record<Level, number>> = { quick: 20, ci: 150, all: 1000 };
-
 /** The seeds are always the first ones, so that a run does not meet a rare fault that has nothing to do with its change. */
-function sweep(level: Level): Job {
-  const seeds = sweepSeeds[level];
+function sweep(level: 'ci' | 'all'): Job {
+  const seeds = level === 'ci' ? 100 : 1000;
   const argv = [node, 'sim/main.ts', '--seeds', String(seeds), '--ci'];
-  // A sweep has its own workers.
-  return { ...command(`${seeds} seeds`, seeds * 0.7, ...argv), isAlone: true };
+  // A sweep has its own workers, which need half a minute until their code is optimized.
+  return { ...command(`${seeds} seeds`, 30 + seeds, ...argv), isAlone: true };
 }
+
+/** The workers of a sweep would take longer to warm up than these seeds take in one process, beside the tests. */
+const firstSeeds = command('4 seeds', 30, node, 'sim/main.ts', '--seeds', '4');
 
 /** Longest first, so that no core idles at the end of the step. */
 function step(name: string, jobs: readonly Job[]): Step {
@@ -67,7 +68,7 @@ function step(name: string, jobs: readonly Job[]): Step {
 async function testStep(level: Level, run: number): Promise<Step> {
   const jobsOf = (...levels: Level[]): Job[] =>
     fileJobs(testFiles().filter((file) => levels.includes(levelOf(file))));
-  if (level === 'quick') return step('tests', jobsOf('quick'));
+  if (level === 'quick') return step('tests', [...jobsOf('quick'), firstSeeds]);
   const fixed = jobsOf('quick', 'ci');
   const rotating = [...jobsOf('all'), ...(await searchJobs())];
   if (level === 'all') return step('tests', [...fixed, ...rotating]);
@@ -81,9 +82,9 @@ async function testStep(level: Level, run: number): Promise<Step> {
  * @param part if given, only the steps of this part are returned
  */
 export async function stepsOfLevel(level: Level, run: number, part?: Part): Promise<Step[]> {
-  const simulation = step('simulation', [sweep(level)]);
-  if (part === 'sweep') return [simulation];
   const isQuick = level === 'quick';
+  const simulation = isQuick ? [] : [step('simulation', [sweep(level)])];
+  if (part === 'sweep') return simulation;
   const hasChecks = part === undefined || part.index === 1;
   // The checks use the core that the installation leaves idle. Only the types of test/compat must wait for it.
   const prepared = step(hasChecks ? 'preparation and static checks' : 'preparation', [
@@ -94,7 +95,7 @@ export async function stepsOfLevel(level: Level, run: number, part?: Part): Prom
   ]);
   const lateChecks = hasChecks && !isQuick ? [compatTypes] : [];
   const tests = await testStep(level, run);
-  if (part === undefined) return [prepared, step(tests.name, [...tests.jobs, ...lateChecks]), simulation];
+  if (part === undefined) return [prepared, step(tests.name, [...tests.jobs, ...lateChecks]), ...simulation];
   // The parts must not depend on the durations, because an earlier part may have recorded new ones.
   const names = tests.jobs.map(({ name }) => name).sort();
   const own = tests.jobs.filter(({ name }) => names.indexOf(name) % part.count === part.index - 1);

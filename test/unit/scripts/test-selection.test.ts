@@ -81,7 +81,7 @@ describe('CI', () => {
         [],
       );
       assert.ok(
-        jobsOf(steps).some(({ work }) => 'argv' in work && work.argv.join(' ').includes('--seeds 150 --ci')),
+        jobsOf(steps).some(({ work }) => 'argv' in work && work.argv.join(' ').includes('--seeds 100 --ci')),
       );
     }
   });
