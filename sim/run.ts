@@ -413,7 +413,7 @@ class Run {
     reachability.watch();
     const longWork = watchLongWork(this.#schedule, this.#cluster);
     const { fallbacks } = new FallbackMonitor(this.#schedule, this.#trace, this.#cluster, plan, reachability);
-    const cost = new WriteCost(this.#schedule, this.#cluster, plan.sites?.roundTripMs, slowdownOf(plan));
+    const cost = new WriteCost(this.#schedule, this.#cluster, plan);
     if (isFaultFree(plan)) cost.calmSince = 0;
     for (const machine of this.#cluster.present) this.#cluster.start(machine.index);
     const startMs = startMsOf(plan);

@@ -13,6 +13,7 @@ import type { StorageWrite } from '../../src/ports/storage.ts';
 import { keyInDatabase } from '../../src/ring/databases.ts';
 import { isRowKey, rowKeyUserKey } from '../../src/rows/key.ts';
 import type { Finding } from '../oracles/oracle.ts';
+import { type Plan, slowdownOf } from '../plans/plan-types.ts';
 import type { Cluster, Machine } from '../world/cluster.ts';
 import { groupsOf } from '../world/leaders.ts';
 import { TRAFFIC, Traffic } from '../world/resp.ts';
@@ -61,12 +62,16 @@ export class WriteCost {
   /** The polls of each replica in each process. */
   readonly #polls: WeakMap<object, Poll[]> = new WeakMap();
   readonly #retainedUs: Micros;
+  /** Multiplies the limits on bytes and entries. Under knobs, every few bytes of a value may get a row and an entry of their own. */
+  readonly #factor: number;
   #entries = 0;
   #retained: string | undefined = undefined;
 
   /** Create it before any node starts. */
-  constructor(schedule: Schedule, cluster: Cluster, roundTripMs = 0, slowdown = 1) {
-    this.#retainedUs = slowdown * retainedBaseUs + retainedRoundTrips * 1000 * roundTripMs;
+  constructor(schedule: Schedule, cluster: Cluster, plan: Plan) {
+    const roundTripMs = plan.sites?.roundTripMs ?? 0;
+    this.#retainedUs = slowdownOf(plan) * retainedBaseUs + retainedRoundTrips * 1000 * roundTripMs;
+    this.#factor = plan.knobs === undefined ? 1 : 10;
     this.#schedule = schedule;
     this.#cluster = cluster;
     this.#written = cluster.machines.map(() => ({ total: 0, receipts: 0 }));
@@ -125,19 +130,21 @@ export class WriteCost {
     let keyBytes = 0;
     for (const [rowKey, bytes] of this.#rowBytes)
       keyBytes += bytes * (uses.get(keyInDatabase(rowKeyUserKey(rowKey))) ?? 0);
-    const limit = Math.round(
-      bytesMax.perCommand * commands +
-        bytesMax.perSecond * seconds +
-        bytesMax.perByteSent * bytesSent +
-        bytesMax.perByteReturned * bytesReturned +
-        bytesMax.perByteOfKey * keyBytes,
-    );
+    const limit =
+      this.#factor *
+      Math.round(
+        bytesMax.perCommand * commands +
+          bytesMax.perSecond * seconds +
+          bytesMax.perByteSent * bytesSent +
+          bytesMax.perByteReturned * bytesReturned +
+          bytesMax.perByteOfKey * keyBytes,
+      );
     const texts = this.#written.flatMap(({ total, receipts }, index) => {
       if (total <= limit) return [];
       const cause = total - receipts <= limit ? ', because its checkpoints repeat receipts' : '';
       return `${this.#cluster.machines[index]!.id} wrote ${total} bytes for ${commands} commands, over the limit of ${limit}${cause}`;
     });
-    if (this.#entries > entriesMax.perCommand * commands + entriesMax.perSecond * seconds)
+    if (this.#entries > this.#factor * (entriesMax.perCommand * commands + entriesMax.perSecond * seconds))
       texts.push(`a log gained ${this.#entries} entries for ${commands} commands`);
     if (this.#retained !== undefined) texts.push(this.#retained);
     return texts.map((text) => ({ oracle: 'cost', text }));
