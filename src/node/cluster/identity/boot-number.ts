@@ -11,6 +11,7 @@ import type { CodedError } from '../../../base/errors.ts';
 import { bootNumberOfStart } from '../../../membership/entry.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
+import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 
 export const bootNumberKey: ByteString = `${META_PREFIX}incarnation`;
@@ -24,7 +25,7 @@ export function raiseBootNumber(
   replica: Replica,
   done: (error: CodedError | undefined, incarnation: number) => void,
 ): void {
-  const stored = storage.get(bootNumberKey);
+  const stored = readMetadata(storage, bootNumberKey);
   // A record of another length is corrupt. The peers will report the right number.
   const last = stored?.length === 6 ? readU48(stored, 0) : 0;
   const incarnation = bootNumberOfStart(last);

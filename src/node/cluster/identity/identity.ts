@@ -28,6 +28,7 @@ import type { ClusterId } from '../../../ports/cluster-check.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { Storage, StorageWrite } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
+import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import type { Timestamp, TimestampParts } from '../../../rows/row.ts';
 import { encodeTimestamp, timestampLogical, timestampTime } from '../../../rows/row.ts';
@@ -62,7 +63,7 @@ interface StoredClock {
 }
 
 function readStoredClock(storage: Pick<Storage, 'get'>): StoredClock {
-  const encoded = storage.get(clockKey);
+  const encoded = readMetadata(storage, clockKey);
   if (encoded === undefined) return { mark: markNone, damaged: false };
   const body = verifiedFixedBody(encoded, clockBytes) ?? verifiedFixedBody(encoded, clockWithOffsetBytes);
   if (body === undefined) return { mark: markNone, damaged: true };
@@ -163,7 +164,7 @@ export class Identity {
   /** Loads the identity and the clock, or draws a new actor. Writes nothing. */
   open(storage: Storage, random: Random): void {
     const clock = readStoredClock(storage);
-    const encoded = storage.get(identityKey);
+    const encoded = readMetadata(storage, identityKey);
     const found = encoded === undefined ? undefined : readIdentity(encoded);
     this.actor = found?.actor ?? drawActor(random);
     this.generation = found?.generation ?? 0;

@@ -22,6 +22,7 @@ import type { WriteEvent } from '../../../causality/version-set.ts';
 import type { Storage } from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Replica } from '../../../replica/replica.ts';
+import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import { type Timestamp, timestampLogical, timestampTime } from '../../../rows/row.ts';
 import type { DiskRecord } from '../../../wire/disk-record-messages.ts';
@@ -94,7 +95,7 @@ export class PeerRecords {
   /** Loads the records. One that fails its checksum is treated as absent. */
   load(storage: Storage): void {
     for (const [id, record] of this.#records) {
-      const encoded = storage.get(metadataKey(id));
+      const encoded = readMetadata(storage, metadataKey(id));
       const body = encoded === undefined ? undefined : verifiedBody(encoded);
       // Release 0.1.0 stored extra bytes after the record. They are ignored.
       if (body === undefined || body.length < DISK_RECORD_BYTES) continue;

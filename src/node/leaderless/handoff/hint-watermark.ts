@@ -13,6 +13,7 @@ import { type ByteString, readU48, writeU48 } from '../../../base/bytes.ts';
 import { verifiedFixedBody, withChecksum } from '../../../base/checksummed-record.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import type { Storage } from '../../../ports/storage.ts';
+import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 
 /** Outside the key range of the hints. */
@@ -61,7 +62,7 @@ export class HintWatermark {
    * @throws CodedError if the storage read fails
    */
   open(storage: Storage): boolean {
-    const record = storage.get(hintWatermarkKey);
+    const record = readMetadata(storage, hintWatermarkKey);
     if (record === undefined) return true;
     const body = verifiedFixedBody(record, recordBytes);
     if (body === undefined) return false;
