@@ -52,6 +52,8 @@ interface DueKey extends Expiry {
   state: 'waiting' | 'queued' | 'reporting';
   /** True if a peer has shared it. That peer may be about to report it. */
   readonly isShared: boolean;
+  /** See `addPast`. */
+  readonly isPast: boolean;
   readonly needsEvent: boolean;
   /** Since when no peer has been busy with keys as old, in monotonic milliseconds. */
   waitingSince: number;
@@ -108,21 +110,20 @@ export class ExpiryBacklog {
   add({ rowKey, expireAt }: Expiry, isShared = false): void {
     const reportedAt = this.#reported.get(rowKey) ?? this.#reportedBefore.get(rowKey);
     if (reportedAt === expireAt || (this.expiryOf(rowKey) ?? 0) >= expireAt) return;
-    this.#add({ rowKey, expireAt }, isShared, true);
+    this.#add({ rowKey, expireAt }, { isShared, isPast: false, needsEvent: true });
   }
 
-  /** Adds a key whose expiry only the change feed lacks. */
-  addRecord(expiry: Expiry): void {
-    this.#add(expiry, false, false);
+  /** Adds a key whose expiry the change feed lacks, even if that has been reported. */
+  addPast(expiry: Expiry, needsEvent: boolean): void {
+    this.#add(expiry, { isShared: false, isPast: true, needsEvent });
   }
 
-  #add({ rowKey, expireAt }: Expiry, isShared: boolean, needsEvent: boolean): void {
+  #add({ rowKey, expireAt }: Expiry, origin: Pick<DueKey, 'isShared' | 'isPast' | 'needsEvent'>): void {
     const key: DueKey = {
       rowKey,
       expireAt,
       state: 'waiting',
-      isShared,
-      needsEvent,
+      ...origin,
       waitingSince: this.#context.now(),
       hasFailed: false,
       isReportedByPeer: false,
@@ -152,12 +153,12 @@ export class ExpiryBacklog {
   }
 
   /**
-   * A peer may have published the event just before the change feed began, and then has made no record. A key that lacks only
-   * its record therefore stays until its turn, and is dropped then if it has the tombstone that a record leaves.
+   * A peer may have published the event just before the change feed began, and then has made no record. A past key
+   * therefore stays until its turn, and is dropped then if it has the tombstone that a record leaves.
    */
   #onReported(expiry: Expiry): void {
     const key = this.#keys.get(expiry.rowKey);
-    if (key?.needsEvent === false) key.isReportedByPeer = true;
+    if (key?.isPast) key.isReportedByPeer = true;
     else this.#settle(expiry);
   }
 

@@ -35,7 +35,7 @@ export class ExpiryWatcher {
   readonly backlog: ExpiryBacklog;
   readonly #context: EventsContext;
   readonly #storage: Pick<Storage, 'range'>;
-  /** Keys that expired before this time have no event. */
+  /** Keys that expired before this time have no event, unless the change feed lacks them. */
   #since: number;
   /** When each tracked key expires. */
   readonly #times: Map<RowKey, number> = new Map();
@@ -188,20 +188,18 @@ export class ExpiryWatcher {
     });
   }
 
+  /** Tracks a row, or passes on a past expiry that the change feed lacks. Its record would have left a tombstone. */
   #notice(rowKey: RowKey, row: Row | undefined, since: number): void {
     this.#track(rowKey, row, since);
-    if (row === undefined || !this.#lacksOnlyRecord(rowKey, row)) return;
-    this.#times.delete(rowKey);
-    if (this.backlog.expiryOf(rowKey) === undefined)
-      this.backlog.addRecord({ rowKey, expireAt: keyExpiryOf(row) });
-  }
-
-  /** Returns true if an expiry needs no event, but the change feed lacks it. Its record would have left a tombstone. */
-  #lacksOnlyRecord(rowKey: RowKey, row: Row): boolean {
-    const expireAt = isTombstone(row) ? 0 : keyExpiryOf(row);
+    const expireAt = row === undefined || isTombstone(row) ? 0 : keyExpiryOf(row);
     const isPublished = expireAt < this.#publishedUntil && !this.#changed.has(rowKey);
-    const needsNoEvent = expireAt !== 0 && (expireAt <= this.#since || isPublished);
-    return needsNoEvent && this.#context.policies.isInFeed(rowKeyUserKey(rowKey));
+    if (expireAt === 0 || (expireAt > this.#since && !isPublished)) return;
+    if (!this.#context.policies.isInFeed(rowKeyUserKey(rowKey))) return;
+    this.#times.delete(rowKey);
+    if (this.backlog.expiryOf(rowKey) !== undefined) return;
+    // A key that expired while this node was down lacks its event too, since that follows the record. The peers would take this
+    // node's report for both.
+    this.backlog.addPast({ rowKey, expireAt }, !isPublished);
   }
 
   #findDue(wall: number): void {

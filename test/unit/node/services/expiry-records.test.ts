@@ -2,20 +2,42 @@
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { bytesOf } from '../../../../src/base/bytes.ts';
+import { EVENTS_METADATA_KEY } from '../../../../src/node/api/events.ts';
 import { ExpiryBacklog } from '../../../../src/node/services/events/expiry-backlog.ts';
 import { clusterWithClient } from '../../../support/pumped-commands.ts';
+import { freeze } from '../../../support/pumped-faults.ts';
 
 it('the report of an event from before the feed does not cancel the record of that expiry', (t) => {
   const { cluster, client } = clusterWithClient('n1');
   client.askAndWait('SET early 1 PX 100');
   cluster.advance(500, 20);
-  const { addRecord } = ExpiryBacklog.prototype;
-  const withLateReport: typeof addRecord = function (this: ExpiryBacklog, expiry) {
-    addRecord.call(this, expiry);
+  const { addPast } = ExpiryBacklog.prototype;
+  const withLateReport: typeof addPast = function (this: ExpiryBacklog, expiry, needsEvent) {
+    addPast.call(this, expiry, needsEvent);
     this.receive('n2', { kind: 'reported', expiries: [expiry] });
   };
-  t.mock.method(ExpiryBacklog.prototype, 'addRecord', withLateReport);
+  t.mock.method(ExpiryBacklog.prototype, 'addPast', withLateReport);
   client.askAndWait('DURE.CHANGES ENABLE');
   cluster.advance(20_000, 50);
   assert.equal(client.askAndWait('XRANGE __changes__ - +').match(/"name":"DEL"/g)?.length, 1);
+});
+
+it('a replica that restarts as a key expires does not take the event from its peers by making only the record', () => {
+  const { cluster, client } = clusterWithClient('n1');
+  const key = cluster.keyOf('n2');
+  const subscriber = cluster.client('n3');
+  cluster.node('n1').setMetadata(new Map([[EVENTS_METADATA_KEY, bytesOf('Ex')]]), assert.ifError);
+  client.askAndWait('DURE.CHANGES ENABLE');
+  cluster.advance(500, 20);
+  subscriber.askAndWait('SUBSCRIBE __keyevent@0__:expired');
+  client.askAndWait(`SET ${key} 1 PX 200`);
+  cluster.advance(160, 20);
+  const thaw = freeze(cluster, 'n2');
+  cluster.advance(200, 20);
+  cluster.kill('n2');
+  thaw();
+  cluster.restart('n2');
+  cluster.advance(10_000, 50);
+  assert.equal(subscriber.client.messages.length, 1);
 });
