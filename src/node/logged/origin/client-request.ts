@@ -48,6 +48,8 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
   readonly #origin: ClientOrigin;
   /** True while the request counts towards `limits.requestsMax`. */
   #isCounted = false;
+  /** The predecessor whose reply this read awaits, because its own came first. */
+  #overtaken: QueuedRequest | undefined = undefined;
   /** When the latest attempt of a blocking command was sent. */
   #waitSentAt = 0;
   /** True once a leader has found that the request's script accesses a slot that it did not declare. */
@@ -123,7 +125,7 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
     // waits at the origin until its predecessor is answered.
     const mayFollow =
       !isCollected && !hasSiblings && previous?.group?.id === group?.id && previous?.mode === mode;
-    if (previous !== undefined && !mayFollow) return;
+    if (previous !== undefined && (!mayFollow || previous === this.#overtaken)) return;
     // A large request takes the budget only now, when nothing else holds it back. If it held the budget while it waited for
     // a predecessor that needs the budget too, the two would deadlock.
     const largeBytes = largeBytesOf(this);
@@ -211,14 +213,20 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
    * this read did. The client would then see time go backwards. So this reply is dropped, and this read runs again afterwards.
    */
   protected override onRead(reply: UpdateReply): void {
-    if (this.mode === 'read' && this.previous !== undefined) this.reroute();
+    if (this.mode === 'read' && this.previous !== undefined) this.#repeatLater();
     else this.finish(undefined, reply);
   }
 
   /** A local read does not overtake its predecessor either, for the reason given at `onRead`. */
   override onPosition(index: number): void {
     if (this.previous === undefined) readLocally(this, index);
-    else this.reroute();
+    else this.#repeatLater();
+  }
+
+  /** Sent again at once, the read would overtake a slow predecessor again and again. One that is itself repeated is not slow. */
+  #repeatLater(): void {
+    if (this.previous?.phase === 'sent') this.#overtaken = this.previous;
+    this.reroute();
   }
 
   onLargeRow(bytes: number): void {
