@@ -213,8 +213,10 @@ async function sweep(from: number, count: number, workers: number): Promise<Swee
 }
 
 function outcomeOf(seed: number): SeedOutcome {
+  const before = process.cpuUsage();
   const { hash, events, findings, inconclusive, coverage, tallies } = run(planOf(seed));
-  return { seed, hash, events, findings, inconclusive, coverage, tallies };
+  const cpuSeconds = process.cpuUsage(before).user / 1e6;
+  return { seed, hash, events, findings, inconclusive, coverage, tallies, cpuSeconds };
 }
 
 /**

@@ -472,6 +472,8 @@ class Run {
     cost.calmSince = Math.min(cost.calmSince, chaosEndedAt + SETTLING_US);
     this.#churn.healed();
     this.#cluster.network.limitsQueuesBetweenSites = false;
+    // Knobs divide a message into so many frames that a short queue would overflow for ever.
+    this.#cluster.network.ignoresQueueLimit = plan.knobs !== undefined;
     this.#feed?.healed();
     this.#transfers?.settle();
     this.#pipelines?.settle();
@@ -536,7 +538,7 @@ class Run {
       else this.#cluster.crash(index);
     }
     this.#advance(10);
-    this.#cluster.network.ignoresQueueLimit = false;
+    this.#cluster.network.ignoresQueueLimit = plan.knobs !== undefined;
     leftovers.push(...this.#recovery.await(this.#schedule.now));
     this.#cluster.network.ignoresQueueLimit = true;
     this.#readAll('restart');

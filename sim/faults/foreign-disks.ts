@@ -41,8 +41,9 @@ export class ForeignDisks {
   /** Runs the foreign processes. */
   readonly #strangers: Cluster;
   readonly #foreignIds: Set<ClusterId> = new Set();
-  readonly #hasMetMember: WeakSet<SimulatedNode> = new WeakSet();
-  readonly #metStrangerAt: WeakMap<SimulatedNode, Micros> = new WeakMap();
+  /** For each process, when it first met a peer with data, and the peers that last introduced themselves with its own cluster. */
+  readonly #met: WeakMap<SimulatedNode, { readonly at: Micros; readonly members: Set<string> }> =
+    new WeakMap();
   readonly #violations: Set<string> = new Set();
 
   constructor(
@@ -57,11 +58,12 @@ export class ForeignDisks {
     this.#config = { ...config, seed: config.seed ^ 0x57a6 };
     this.#factory = factory;
     this.#strangers = new Cluster(schedule, trace, this.#config, factory, cluster.network);
-    cluster.handshakeListeners.push((node, introduction) => {
+    cluster.handshakeListeners.push((node, peer, introduction) => {
       if (introduction.kind === 'empty') return;
       const isOwn = introduction.kind === 'member' && !this.#foreignIds.has(introduction.clusterId);
-      if (isOwn) this.#hasMetMember.add(node);
-      else if (!this.#metStrangerAt.has(node)) this.#metStrangerAt.set(node, schedule.now);
+      const { members } = this.#met.getOrInsert(node, { at: schedule.now, members: new Set() });
+      if (isOwn) members.add(peer);
+      else members.delete(peer);
     });
     cluster.writeListeners.push((machine, batch) => {
       for (const { key, value } of batch) if (value !== undefined) this.#checkWrite(machine, key, value);
@@ -93,8 +95,9 @@ export class ForeignDisks {
   }
 
   #whyNotJoin({ node }: Machine): string | undefined {
-    if (this.#hasMetMember.has(node!)) return 'it had met a member of its own';
-    const waitedMs = (this.#schedule.now - (this.#metStrangerAt.get(node!) ?? 0)) / 1000;
+    const met = this.#met.get(node!);
+    if (met !== undefined && met.members.size > 0) return 'it had met a member of its own';
+    const waitedMs = (this.#schedule.now - (met?.at ?? 0)) / 1000;
     // This member has been silent, or the node would have met it.
     const silent = this.#cluster.present.find(
       ({ id, lostDataAt, hasForeignDisk }) => lostDataAt < 0 && !hasForeignDisk && node!.topology.has(id),

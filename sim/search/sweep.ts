@@ -19,6 +19,7 @@ export interface SeedOutcome {
   readonly inconclusive: readonly string[];
   readonly coverage: KeyCounts;
   readonly tallies: Tallies;
+  readonly cpuSeconds: number;
 }
 
 /**
@@ -28,6 +29,9 @@ export interface SeedOutcome {
 export function inconclusiveMax(seeds: number): number {
   return 3 + Math.floor(0.01 * seeds);
 }
+
+/** A seed usually takes about two seconds. One that takes this many is named, because it holds up its worker's share. */
+const slowSeconds = 40;
 
 export class SweepStats {
   done = 0;
@@ -57,6 +61,8 @@ export class SweepStats {
         `INCONCLUSIVE --seed ${outcome.seed}: ${outcome.inconclusive[0]!.slice(0, 200)}\n`,
       );
     }
+    if (outcome.cpuSeconds > slowSeconds)
+      process.stdout.write(`SLOW --seed ${outcome.seed}: ${Math.round(outcome.cpuSeconds)} s of CPU time\n`);
     if (outcome.findings.length > 0) {
       this.failed++;
       this.#report(outcome, `--seed ${outcome.seed}`);

@@ -255,8 +255,9 @@ export class StateChanges {
     // A change has the node's own timeout, which may be very short, so it is repeated for as long as other requests may take.
     do {
       last = this.#send(origin, 'add-password');
-      while (last.answeredAt === Infinity && client.schedule.now < beganAt + 2 * timeoutUs) client.advance(5);
-    } while (last.outcome === 'unknown' && client.schedule.now < beganAt + timeoutUs);
+      do client.advance(5);
+      while (last.answeredAt === Infinity && client.schedule.now < beganAt + 2 * timeoutUs);
+    } while (last.outcome !== 'ok' && client.schedule.now < beganAt + timeoutUs);
     if (last.outcome !== 'ok' || last.missed.length > 0) {
       this.#report(
         `after healing, ${describe(last)} ended with: ${last.error ?? `${last.outcome}, missed [${last.missed}]`}`,

@@ -171,7 +171,8 @@ export class Cluster {
   /** Called with every batch that a node submits to its storage. */
   readonly writeListeners: ((machine: Machine, batch: readonly StorageWrite[]) => void)[] = [];
   /** Called when a peer introduces itself to a process. */
-  readonly handshakeListeners: ((node: SimulatedNode, introduction: Introduction) => void)[] = [];
+  readonly handshakeListeners: ((node: SimulatedNode, peer: NodeId, introduction: Introduction) => void)[] =
+    [];
   /** Called after each tick of a process. */
   readonly tickListeners: ((machine: Machine, node: SimulatedNode) => void)[] = [];
   /** Called before a process exits, while its node can still be inspected. */
@@ -225,7 +226,7 @@ export class Cluster {
         this.#runNow(machine, machine.incarnation, () => {
           const { node } = machine;
           if (node === undefined) return;
-          for (const listener of this.handshakeListeners) listener(node, introduction);
+          for (const listener of this.handshakeListeners) listener(node, peer, introduction);
           refusal = node.clusterCheck.admit(peer, introduction);
         });
         return refusal;

@@ -9,7 +9,16 @@ function sweepOf(context: TestContext, seeds: number, undecided: number): { fail
   const stats = new SweepStats(() => assert.fail('an inconclusive seed is no failure'));
   for (let seed = 0; seed < seeds; seed++) {
     const inconclusive = seed < undecided ? ['one key', 'another key'] : [];
-    stats.add({ seed, hash: '', events: 0, findings: [], inconclusive, coverage: {}, tallies: {} });
+    stats.add({
+      seed,
+      hash: '',
+      events: 0,
+      findings: [],
+      inconclusive,
+      coverage: {},
+      tallies: {},
+      cpuSeconds: 1,
+    });
   }
   stats.end(seeds);
   const text = write.mock.calls.map((call) => call.arguments[0]).join('');
