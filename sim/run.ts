@@ -508,7 +508,7 @@ class Run {
     this.#readAll('quorum');
     const beforeRepair = this.#states();
     this.#readAll('repair');
-    this.#drain();
+    leftovers.push(...this.#drain());
     this.#quiesce();
     const afterRepair = this.#states();
     leftovers.push(...(this.#extension?.check() ?? []));
@@ -813,10 +813,10 @@ class Run {
     ];
   }
 
-  /** Reads the remaining entries of the stream's consumer group. */
-  #drain(): void {
+  /** Reads the remaining entries of the stream's consumer group. Returns the problems of a recovery that it had to await. */
+  #drain(): string[] {
     const key = collectionKey('stream');
-    if (!this.#collections.has(key)) return;
+    if (!this.#collections.has(key)) return [];
     const op = collectionRead(key, this.#readerOf(key), 'drain', true);
     const options = { timeoutMs: finalTimeoutMsOf(this.#plan), phase: 'drain' } as const;
     this.#workload.invoke(op, options);
@@ -826,6 +826,8 @@ class Run {
     const policy = { ...policyOfPlan(this.#plan), r: this.#plan.n };
     this.#workload.invoke(collectionRead(key, op.node, 'read', false), { ...options, policy });
     this.#waitForRequests();
+    // A read repairs only its own site, and the write reaches the others later.
+    return this.#plan.sites === undefined ? [] : this.#recovery.await(this.#schedule.now);
   }
 
   #readerOf(key: number): number {
