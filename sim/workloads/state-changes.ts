@@ -251,14 +251,15 @@ export class StateChanges {
     const origin = this.#random.pick(present);
     const timeoutUs = finalTimeoutMsOf(this.#plan) * 1000;
     const beganAt = client.schedule.now;
+    const isComplete = ({ outcome, missed }: Change): boolean => outcome === 'ok' && missed.length === 0;
     let last: Change;
     // A change has the node's own timeout, which may be very short, so it is repeated for as long as other requests may take.
     do {
       last = this.#send(origin, 'add-password');
       do client.advance(5);
       while (last.answeredAt === Infinity && client.schedule.now < beganAt + 2 * timeoutUs);
-    } while (last.outcome !== 'ok' && client.schedule.now < beganAt + timeoutUs);
-    if (last.outcome !== 'ok' || last.missed.length > 0) {
+    } while (!isComplete(last) && client.schedule.now < beganAt + timeoutUs);
+    if (!isComplete(last)) {
       this.#report(
         `after healing, ${describe(last)} ended with: ${last.error ?? `${last.outcome}, missed [${last.missed}]`}`,
       );
