@@ -11,6 +11,8 @@ import type { Micros, Schedule } from './schedule.ts';
 const sampleIntervalUs = 25_000;
 /** A node that needs this long for an input, or a link for a frame, is as good as unreachable for a request that cannot wait. */
 const lateUs = 350_000;
+/** The search for a detour lasts 250 ms, and its probe and the echo cross four links. */
+const detourLateUs = 250_000 / 4;
 /** A node that lost data has polled the other members once it has reached them all for this long. */
 const recoveryUs = 2_000_000;
 
@@ -97,12 +99,13 @@ export class Reachability {
       );
     const open = linksOf((from, to) => network.isOpen(from, to));
     const fast = linksOf((from, to) => network.isPrompt(from, to, this.#sampledAt, lateUs));
+    const quick = linksOf((from, to) => network.isPrompt(from, to, this.#sampledAt, detourLateUs));
     let isWhole = (prompt & present) === present;
     for (const machine of machines) {
       const { index } = machine;
       this.health.sample(machine, this.#sampledAt, now);
       const direct = hasBit(prompt, index) ? fast[index]! & prompt : 0;
-      const near = neighborsOf(direct, fast) & prompt;
+      const near = direct | (neighborsOf(direct & quick[index]!, quick) & prompt);
       // A node's own absence is no evidence about the others, so it then has the links that it could open.
       const first = isRunning(machine)
         ? open[index]!
