@@ -3,7 +3,7 @@
  * (`sim/world/reachability.ts`) whether it had to. No reply reveals a fallback, so the nodes report them through two hooks.
  *
  * A request needs a majority of the replicas of each key, or its R or W if that is more. A request across slots, or for a
- * partition that is lent, also needs the wide group. Shortly before the fallback, too many of them must have been:
+ * partition that is lent, also needs the wide group. So may a script, for its undeclared keys. Shortly before the fallback, too many of them must have been:
  *
  * - for a read or blind write of one key, without a prompt path from its node, directly or through one other;
  * - for any other request, down: shut down, or without any path for a sustained time. While one replica is down, another that has
@@ -16,6 +16,7 @@
 
 import { equalBytes } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
+import { SCRIPT_TRANSACTION } from '../../src/commands/scripting/codec.ts';
 import type { Lane } from '../../src/node/cluster/sites/lane.ts';
 import { scopeOf } from '../../src/node/cluster/sites/lane.ts';
 import type { Operation } from '../../src/node/execution/operation.ts';
@@ -91,13 +92,22 @@ export class FallbackMonitor {
     groups.environment.onFallback = (lane, operation) => {
       this.#reported.set(node, (this.#reported.get(node) ?? 0) + 1);
       const keys = keysOf(lane, operation);
-      this.#record(machine, lane, kindOf(operation, keys), false, keys, operation.policy);
+      const isScript = operation.operation === SCRIPT_TRANSACTION;
+      this.#record(machine, lane, kindOf(operation, keys), false, keys, operation.policy, isScript);
     };
     node.onSplit = (keys, policy, isReadOnly) => {
       // Without a log, nothing isolates the keys of one slot anyway.
       if (!isLoggedPolicy(policy, groups.environment.context.n) && !spansSlots(keys)) return;
       const context = groups.environment.lane(scopeOf(groups.environment.context, policy));
-      this.#record(machine, context, isReadOnly ? 'snapshot' : 'update', true, keys, policy);
+      this.#record(
+        machine,
+        context,
+        isReadOnly ? 'snapshot' : 'update',
+        true,
+        keys,
+        policy,
+        spansSlots(keys),
+      );
     };
   }
 
@@ -121,12 +131,13 @@ export class FallbackMonitor {
     isSplit: boolean,
     keys: readonly string[],
     policy: Policy,
+    mayBeWide: boolean,
   ): void {
     const at = this.#schedule.now;
     this.#reachability.sample();
     const plansOf = (key: string) => context.sites?.plans.preferred(key, policy) ?? context.plans;
     const replicaSets = keys.map((key) => plansOf(key).of(slotOf(key)).replicas);
-    if ((isSplit && spansSlots(keys)) || this.#isLent(context, keys))
+    if (mayBeWide || this.#isLent(context, keys))
       replicaSets.push(plansOf(keys[0] ?? '').of(WIDE_SLOT).replicas);
     const missing = replicaSets.map((replicas) => this.#missingOf(origin, replicas, kind));
     const isJustified =
