@@ -107,8 +107,10 @@ function planOf(seed: number): Plan {
   const hasKnobs = !hasTimeLimits && (flags.knobs || new Prng(seed ^ 0x4b0b).chance(knobPlanShare));
   if (!hasKnobs) return plan;
   const slow = { ...plan, knobs: drawKnobs(seed, knobShare) };
-  // Without faults, no request may time out.
-  return isFaultFree(plan) ? { ...slow, requestTimeoutMs: slowdownOf(slow) * plan.requestTimeoutMs } : slow;
+  if (!isFaultFree(plan)) return slow;
+  // Without faults, no request may run out of time.
+  const knobs = { ...slow.knobs, 'commands/scripting/listings.ts listingMsMax': 50_000 };
+  return { ...slow, knobs, requestTimeoutMs: slowdownOf(slow) * plan.requestTimeoutMs };
 }
 
 /** The flags that select plans and code, for child processes and replay commands. */

@@ -35,7 +35,8 @@ export const COMMAND_THRESHOLDS: Thresholds = {
   'commands/replication/progress.ts': { marksMax: [2] },
   'commands/replication/replica-link.ts': { checkpointsMax: [1], pageRecordsMax: [1, 3], backlogBytes: [64] },
   'commands/replication/snapshot-file.ts': { backlogBytes: [64] },
-  'commands/scripting/listings.ts': { pageKeysMin: [2, 5], countPageKeys: [1, 3] },
+  // The time limit is no threshold. It grows, because the other knobs make a listing slow.
+  'commands/scripting/listings.ts': { listingMsMax: [50_000], pageKeysMin: [2, 5], countPageKeys: [1, 3] },
   'commands/scripting/runner.ts': { discoveryCallsMax: [0, 2] },
   'commands/server/key-count.ts': { quickKeysMax: 'unit/commands/key-count' },
   'commands/session/message-order.ts': { heldBytesMax: 'unit/commands/message-order' },
