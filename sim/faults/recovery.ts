@@ -9,9 +9,9 @@
 
 import { ANNOUNCEMENT_ENTRY } from '../../src/node/cluster/policies/announcement.ts';
 import type { Table } from '../../src/ring/table.ts';
-import { type Plan, patienceOf } from '../plans/plan-types.ts';
+import { type Plan, patienceOf, slowdownOf } from '../plans/plan-types.ts';
 import type { Workload } from '../workloads/workload.ts';
-import type { Cluster } from '../world/cluster.ts';
+import type { Cluster, Machine } from '../world/cluster.ts';
 import {
   differenceOf,
   greatestFlushMark,
@@ -52,6 +52,8 @@ export class Recovery {
   readonly #plan: Plan;
   readonly #table: Table;
   readonly #churn: Churn;
+  /** The machines whose disks have been prompt since the last request. Background writes may keep a slow one busy for ever. */
+  readonly #caughtUp: Set<Machine> = new Set();
 
   constructor(
     schedule: Schedule,
@@ -81,6 +83,7 @@ export class Recovery {
     const deadline = this.#schedule.now + limitMs * 1000;
     const stableMs = this.#plan.faults.some(({ kind }) => kind === 'half-open') ? stableForMs : 0;
     let healthySince = this.#schedule.now;
+    this.#caughtUp.clear();
     for (let statusCheckAt = 0; ;) {
       const isStatusDue = this.#schedule.now >= statusCheckAt;
       if (isStatusDue) statusCheckAt = this.#schedule.now + statusCheckIntervalMs * 1000;
@@ -165,7 +168,9 @@ export class Recovery {
     for (const machine of this.#cluster.present) {
       // The write's request may have timed out, and the replicas will differ once it completes.
       const waitedMs = (this.#schedule.now - (machine.writingSince ?? Number.POSITIVE_INFINITY)) / 1000;
-      if (waitedMs > slowWriteMs) problems.push(`${machine.id} waits for its disk`);
+      if (waitedMs <= slowWriteMs && pending === 0) this.#caughtUp.add(machine);
+      const isExcused = slowdownOf(this.#plan) > 1 && this.#caughtUp.has(machine);
+      if (waitedMs > slowWriteMs && !isExcused) problems.push(`${machine.id} waits for its disk`);
       if (!machine.node || !machine.ready) problems.push(`${machine.id} is not ready`);
       else {
         for (const member of machine.node.members()) {
