@@ -16,12 +16,11 @@ import { accelerateCrc32 } from '../src/base/crc32.ts';
 import { Prng } from '../src/base/prng.ts';
 import { bundleSimulator } from './bundle.ts';
 import { type Flags, readFlags, USAGE, UsageError } from './flags.ts';
-import { drawKnobs, withKnobs } from './knobs/knobs.ts';
+import { withKnobs } from './knobs/knobs.ts';
 import { mutantNamed } from './mutants/load.ts';
-import { isFaultFree } from './oracles/fault-free.ts';
 import { livenessBias, ordinaryBias } from './plans/features.ts';
+import { withSmallThresholds } from './plans/knob-plan.ts';
 import { drawPlan, hasDefaultSettings, type Plan, readPlan, writePlan } from './plans/plan.ts';
-import { slowdownOf } from './plans/plan-types.ts';
 import { type RunResult, runPlan } from './run.ts';
 import {
   MUTANT_SEARCHES,
@@ -61,9 +60,8 @@ const print = (text: string): void => {
 
 /** A CI run repeats a tenth of its seeds in a second process, and at most this many. */
 const repeatsMax = 12;
-/** The share of the plans that have small thresholds, and the share of the knobs that such a plan changes. */
+/** The share of the plans that have small thresholds. */
 const knobPlanShare = 0.35;
-const knobShare = 0.3;
 
 async function main(): Promise<number> {
   accelerateCrc32((bytes, seed) => platformCrc32(bytes, seed));
@@ -105,12 +103,7 @@ function planOf(seed: number): Plan {
   // Small pages and steps make requests slower, which these plans would report.
   const hasTimeLimits = plan.liveness !== undefined || plan.failover !== undefined;
   const hasKnobs = !hasTimeLimits && (flags.knobs || new Prng(seed ^ 0x4b0b).chance(knobPlanShare));
-  if (!hasKnobs) return plan;
-  const slow = { ...plan, knobs: drawKnobs(seed, knobShare) };
-  if (!isFaultFree(plan)) return slow;
-  // Without faults, no request may run out of time.
-  const knobs = { ...slow.knobs, 'commands/scripting/listings.ts listingMsMax': 50_000 };
-  return { ...slow, knobs, requestTimeoutMs: slowdownOf(slow) * plan.requestTimeoutMs };
+  return hasKnobs ? withSmallThresholds(plan) : plan;
 }
 
 /** The flags that select plans and code, for child processes and replay commands. */

@@ -290,7 +290,7 @@ export function patienceOf(plan: Plan, limit: number): number {
 
 export interface Plan {
   readonly seed: number;
-  /** Small values of thresholds (`sim/knobs/`). Only the command line applies them. */
+  /** Small values of thresholds (`knob-plan.ts`). Only the command line applies them. */
   readonly knobs?: Readonly<Record<string, number>>;
   readonly nodes: number;
   /** N, R, W and strictness of every key. */
