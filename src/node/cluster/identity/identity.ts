@@ -9,7 +9,7 @@
  * copy has a lower mark than the peers remember. The node then takes a new actor and increments its
  * *generation*.
  *
- * The identity record also carries the cluster's id (`Identity.clusterId`).
+ * The identity record also names the node's cluster (`Identity.affiliation`).
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
@@ -24,7 +24,6 @@ import {
 import { CodedError } from '../../../base/errors.ts';
 import { Hlc, type HlcReading } from '../../../causality/hlc.ts';
 import { TimestampOffset } from '../../../causality/timestamp-offset.ts';
-import type { ClusterId } from '../../../ports/cluster-check.ts';
 import type { Random } from '../../../ports/random.ts';
 import type { Storage, StorageWrite } from '../../../ports/storage.ts';
 import type { Replica } from '../../../replica/replica.ts';
@@ -42,7 +41,7 @@ const reservationSize = 1 << 20;
 /** A restart skips a random number of blocks below this power of two. There are 2^28 blocks. */
 const blocksSkippedMax = 1 << 12;
 
-/** The size of the identity record: actor, reservation and generation. The cluster's id follows, once its state is stored. */
+/** The size of the identity record: actor, reservation and generation. `Identity.affiliation` follows. */
 export const IDENTITY_BYTES = 16;
 /** The size of the clock record: the high-water mark. */
 const clockBytes = 8;
@@ -75,16 +74,16 @@ function readStoredClock(storage: Pick<Storage, 'get'>): StoredClock {
 /** Decodes the identity record. Returns undefined if it is corrupt. */
 function readIdentity(
   encoded: Uint8Array,
-): { actor: number; reserved: number; generation: number; clusterId: ClusterId | undefined } | undefined {
+): { actor: number; reserved: number; generation: number; affiliation: string | undefined } | undefined {
   const body = verifiedBody(encoded);
   if (body === undefined || body.length < IDENTITY_BYTES) return undefined;
-  const clusterId = body.length === IDENTITY_BYTES ? undefined : byteString(body.subarray(IDENTITY_BYTES));
-  return { actor: readU48(body, 0), reserved: readU48(body, 6), generation: readU32(body, 12), clusterId };
+  const affiliation = body.length === IDENTITY_BYTES ? undefined : byteString(body.subarray(IDENTITY_BYTES));
+  return { actor: readU48(body, 0), reserved: readU48(body, 6), generation: readU32(body, 12), affiliation };
 }
 
-/** Returns the cluster id in an identity record, if the record is intact and has one. */
-export function clusterIdIn(record: Uint8Array | undefined): ClusterId | undefined {
-  return record === undefined ? undefined : readIdentity(record)?.clusterId;
+/** Returns the affiliation in an identity record, if the record is intact and has one. */
+export function affiliationIn(record: Uint8Array | undefined): string | undefined {
+  return record === undefined ? undefined : readIdentity(record)?.affiliation;
 }
 
 /**
@@ -116,10 +115,10 @@ export class Identity {
   /** How many times this node is known to have lost data. */
   generation = 0;
   /**
-   * Set once the cluster state is stored. Storage drops a damaged block, and a directory with an identity but without the
-   * cluster's records would then pass for one of release 0.5.0.
+   * The cluster's id once its state is stored, and `NO_CLUSTER` before. Storage drops a damaged block, and a directory with an
+   * identity but without the cluster's records would otherwise pass for one of release 0.5.0, where this is undefined.
    */
-  clusterId: ClusterId | undefined = undefined;
+  affiliation: string | undefined = undefined;
   readonly hlc: Hlc = new Hlc();
   /**
    * Added to the wall clock to make timestamps. Stored with every write batch, so no row is on disk without
@@ -221,23 +220,23 @@ export class Identity {
   }
 
   #store(replica: Replica, upTo: number, done: (error?: CodedError) => void): void {
-    const { generation, clusterId } = this;
+    const { generation, affiliation } = this;
     replica.writeMetadata(identityKey, this.#encode(upTo), {
       stored: (error) => {
         if (error === undefined) this.#generationDurable = generation;
         done(error);
         // The cluster's id arrived after this record was encoded. It is stored only now, because a new actor must not
         // reach the disk unless the write batch that marks the partitions not ready has succeeded (`disk-loss.ts`).
-        if (error === undefined && clusterId !== this.clusterId && this.isDurable)
+        if (error === undefined && affiliation !== this.affiliation && this.isDurable)
           this.persist(replica, () => {});
       },
     });
   }
 
   #encode(upTo: number): Uint8Array {
-    const clusterId = bytesOf(this.clusterId ?? '');
-    const encoded = new Uint8Array(IDENTITY_BYTES + clusterId.length);
-    encoded.set(clusterId, IDENTITY_BYTES);
+    const affiliation = bytesOf(this.affiliation ?? '');
+    const encoded = new Uint8Array(IDENTITY_BYTES + affiliation.length);
+    encoded.set(affiliation, IDENTITY_BYTES);
     writeU48(encoded, 0, this.actor);
     writeU48(encoded, 6, upTo);
     writeU32(encoded, 12, this.generation);

@@ -98,10 +98,11 @@ export class Affiliation implements ClusterCheck {
     if (this.#recorded === NO_CLUSTER && joined !== undefined) this.#recorded = joined;
   }
 
-  /** Call it in the iteration that stores a new node's identity, or its directory would pass for one of an earlier release. */
+  /** Call it before a new node's identity is stored, or its directory would pass for one of an earlier release. */
   start(): void {
     this.#isStarted = true;
     if (this.isFormerDirectory || this.#store.state !== undefined) return;
+    this.#context.identity.affiliation ??= NO_CLUSTER;
     this.#context.replica.writeMetadata(affiliationKey, affiliationRecord(this.#recorded), {
       stored: () => {},
     });

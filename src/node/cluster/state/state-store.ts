@@ -12,7 +12,7 @@ import type { Storage } from '../../../ports/storage.ts';
 import { readMetadata } from '../../../replica/stored-bytes.ts';
 import { META_PREFIX } from '../../../rows/key.ts';
 import type { AgreementContext } from '../agreement/dependencies.ts';
-import { clusterIdIn, identityKey } from '../identity/identity.ts';
+import { affiliationIn, identityKey } from '../identity/identity.ts';
 import { type ClusterState, decodeState, encodeState } from './cluster-state.ts';
 
 export const stateKey: ByteString = `${META_PREFIX}cluster-state`;
@@ -34,7 +34,8 @@ export function storedState(storage: StorageReader): ClusterState | undefined {
 }
 
 function clusterIdOfIdentity(storage: StorageReader): ClusterId | undefined {
-  return clusterIdIn(readMetadata(storage, identityKey));
+  const text = affiliationIn(readMetadata(storage, identityKey));
+  return text === NO_CLUSTER ? undefined : text;
 }
 
 /** Returns true if a state was stored, and now fails its checksum or is missing. @throws CodedError if storage cannot be read */
@@ -48,7 +49,7 @@ export function storedAffiliation(storage: StorageReader): string | undefined {
   const clusterId = clusterIdOfIdentity(storage);
   if (clusterId !== undefined) return clusterId;
   const record = readMetadata(storage, affiliationKey);
-  if (record === undefined) return undefined;
+  if (record === undefined) return affiliationIn(readMetadata(storage, identityKey));
   const body = verifiedBody(record);
   return body === undefined ? NO_CLUSTER : byteString(body);
 }
@@ -79,7 +80,7 @@ export class StateStore {
     this.#onStored = onStored;
     this.state = this.#stored = storedState(storage);
     this.isDamaged = this.state === undefined && isStateDamaged(storage);
-    context.identity.clusterId = this.state?.clusterId ?? clusterIdOfIdentity(storage);
+    context.identity.affiliation = this.state?.clusterId ?? clusterIdOfIdentity(storage);
   }
 
   get revision(): number {
@@ -116,7 +117,7 @@ export class StateStore {
     if (this.#stored === undefined) {
       // Other records have the id too, so that a node whose state is damaged still knows its cluster.
       replica.writeMetadata(affiliationKey, affiliationRecord(state.clusterId), { stored: () => {} });
-      identity.clusterId = state.clusterId;
+      identity.affiliation = state.clusterId;
       // Otherwise a write of the identity is still to come, or is in flight and will be repeated with the id.
       if (identity.isDurable) identity.persist(replica, () => {});
     }

@@ -71,6 +71,19 @@ describe('founding', () => {
     assert.equal(entryAt(cluster, 'n1', 'a'), '1');
   });
 
+  test('does not take a new directory that has lost its affiliation for one of an earlier release', () => {
+    const cluster = new PumpedCluster();
+    for (const id of cluster.ids) cluster.kill(id);
+    restartWith(cluster, 'n1');
+    cluster.advance(20_000, 100);
+    cluster.kill('n1');
+    const { entries } = cluster.machine('n1').storage;
+    assert.ok(entries.has(identityKey) && entries.delete(affiliationKey));
+    cluster.restart('n1');
+    cluster.advance(100);
+    assert.deepEqual(cluster.node('n1').clusterCheck.introduction, { kind: 'empty' });
+  });
+
   test('waits while a node that joined later takes the empty members for its own', () => {
     const cluster = new PumpedCluster();
     const clusterId = cluster.node('n1').cluster.id!;
