@@ -28,6 +28,7 @@ import { hasDataLoss, hasLargeClockJumps } from '../faults/faults.ts';
 import { isFaultFree } from '../oracles/fault-free.ts';
 import type { Finding } from '../oracles/oracle.ts';
 import { hasQuorumOverlap, isLinearizablePlan, type Plan } from '../plans/plan.ts';
+import { slowdownOf } from '../plans/plan-types.ts';
 import type { Cluster, Machine } from '../world/cluster.ts';
 import { type CommandLine, type Reply, sendPipeline } from '../world/resp.ts';
 import type { Micros, Schedule } from '../world/schedule.ts';
@@ -302,7 +303,8 @@ export class Eviction {
       const excess = storedBytesOn(disk) - this.#storedBytesMax;
       return excess > 0 && excess <= abandonedBytesOn(disk);
     };
-    for (let ms = 0; ms < settlePatienceMs && this.#cluster.present.some(isExplained); ms += 100)
+    const patienceMs = slowdownOf(this.#plan) * settlePatienceMs;
+    for (let ms = 0; ms < patienceMs && this.#cluster.present.some(isExplained); ms += 100)
       this.#schedule.runUntil(this.#schedule.now + 100_000);
   }
 
@@ -311,8 +313,9 @@ export class Eviction {
     // The processes of a machine divide the plan's limit.
     const excessOf = (machine: Machine): number =>
       Math.max(0, sizeOf(machine) - (machine.node?.sizeLimit.bytesMax ?? Infinity));
+    const idleMsMax = slowdownOf(this.#plan) * patienceMs;
     let stalledMs = 0;
-    for (let least = Infinity, most = 0, idleMs = 0; idleMs < patienceMs; idleMs += 100) {
+    for (let least = Infinity, most = 0, idleMs = 0; idleMs < idleMsMax; idleMs += 100) {
       const excess = this.#cluster.present.reduce((sum, machine) => sum + excessOf(machine), 0);
       if (excess === 0) return 0;
       // Acknowledged writes may still be only in the log. Eviction can begin only once they are among the stored rows.
