@@ -181,8 +181,12 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     return 'ended';
   }
 
+  /**
+   * An incomplete run wakes nobody, since its writes are discarded. The next run would have to yield to the woken clients, which
+   * would find nothing, and the write would start again in the same way.
+   */
   #deferWakeups(): void {
-    this.wakeups?.defer();
+    if (this.#results === 'valid') this.wakeups?.defer();
     this.wakeups = undefined;
   }
 

@@ -215,7 +215,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
   /** Keeps a pipeline in order: a job runs only after its predecessor, and is refused or returned if the predecessor is. */
   admit(job: Job, batch: LeaderBatch): 'run' | 'wait' | CodedError {
     const { previous } = job;
-    if (job.batch !== batch && this.#yieldsToWoken(job)) return 'wait';
+    if (this.#yieldsToWoken(job)) return 'wait';
     if (this.draft.moving.excludes(job, batch)) return 'wait';
     if (previous === undefined) return 'run';
     if (previous.status === 'refused' || (previous.phase === 'pending' && previous.batch !== batch))
@@ -223,10 +223,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     return previous.status === 'returned' ? returnedFor('out-of-order') : 'run';
   }
 
-  /**
-   * Makes a job wait for the woken clients of its keys, and returns true if there is one. A job that runs again in its batch is
-   * not asked, because it may have woken that client itself. Blocked clients keep their order by their queues.
-   */
+  /** Makes a job wait for the woken clients of its keys, and returns true if there is one. Blocked clients keep their order by their queues. */
   #yieldsToWoken(job: Job): boolean {
     const { parked } = this.draft;
     if (parked.isEmpty || job.wait !== undefined) return false;
