@@ -6,6 +6,7 @@
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
 import { INTER_SITE_ROUND_TRIP_MS_MAX } from '../../src/node/cluster/peers/links.ts';
 import { INTER_SITE_TRIPS } from '../../src/node/execution/admission/admission.ts';
+import { LARGE_WAIT_TIMEOUTS } from '../../src/node/execution/admission/large-requests.ts';
 import type { OpRecord } from '../monitors/history.ts';
 import { PAUSE_MS_MAX } from '../plans/liveness-plan.ts';
 import { isLinearizablePlan, type Plan } from '../plans/plan.ts';
@@ -89,12 +90,18 @@ function deadlineMs({ plan, lackedMajority }: World, { node, invokedAt, returned
   let ms = plan.requestTimeoutMs + 5 * plan.tickMs + plan.iterationUs / 500 + 20;
   // A fetch of many rows, a reply in fragments and the budget for large values begin a timeout again without long work.
   if (hasLargeRequests(plan)) ms += renewedTimeouts * plan.requestTimeoutMs;
+  if (hasLargeValues(plan)) ms += LARGE_WAIT_TIMEOUTS * plan.requestTimeoutMs;
   const isLinearizable = isLinearizablePlan(plan);
   if (plan.sites !== undefined && (isLinearizable || plan.ops.some(({ kind }) => kind === 'flush')))
     ms += interSiteRetriesMs + INTER_SITE_TRIPS * INTER_SITE_ROUND_TRIP_MS_MAX;
   // A request that may fall back waits for the failure detector. Its node notices late that a majority is back.
   const since = invokedAt - 1000 * NODE_LIMITS_DEFAULT.silenceMaxMs;
   return !isLinearizable && lackedMajority(node, since, returnedAt) ? ms + verdictMs : ms;
+}
+
+/** Returns true if requests may queue for the budget for large values, before their timeout begins. */
+function hasLargeValues({ largeValues, knobs }: Plan): boolean {
+  return (largeValues ?? knobs?.['node/api/large-values.ts LARGE_BYTES']) !== undefined;
 }
 
 /** Knobs can make any request count as large. */

@@ -24,7 +24,7 @@ export interface LargeRequestsContext extends NodeContext {
 /** No large request starts while this many bytes are in flight, or are queued for one peer. */
 const inFlightBytesMax = 16 * 1024 * 1024;
 /** A request without a timeout of its own may wait this many times `requestTimeoutMs` before that begins. */
-const waitFactor = 10;
+export const LARGE_WAIT_TIMEOUTS = 10;
 
 export interface LargeRequest {
   readonly key: ByteString;
@@ -109,7 +109,7 @@ export class LargeRequests {
       this.#reject(request);
       return;
     }
-    const deadline = now() + (options.timeoutMs ?? waitFactor * limits.requestTimeoutMs);
+    const deadline = now() + (options.timeoutMs ?? LARGE_WAIT_TIMEOUTS * limits.requestTimeoutMs);
     const waiter = new Waiter(request, deadline, (expired) => {
       if (this.#remove(expired)) this.#reject(request);
     });
