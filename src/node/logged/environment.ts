@@ -212,6 +212,8 @@ export interface Environment {
   control(group: Group, control: Control, done: UpdateDone, options?: ControlOptions): void;
   /** Returns what a member, which may be this node, has last reported about its replica. */
   inabilityOf(node: NodeId, group: Group): Inability | undefined;
+  /** Returns true if a member has reported a lost disk whose rows it has not fetched yet. It may already vote again. */
+  hasLostDisk(node: NodeId, group: Group): boolean;
   /** See `LeaderDirectory.isRefusing`. */
   isRefusing(group: Group): boolean;
   /** See `LostMajorities.refusal`. */

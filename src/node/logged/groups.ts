@@ -81,6 +81,7 @@ export class Groups implements FamilyHandler {
       replicaOf: ({ id }) => this.members.get(id)?.replica,
       control: (group, control, done, options) => this.router.control(group, control, done, options),
       inabilityOf: (node, group) => this.directory.inabilityOf(node, group),
+      hasLostDisk: (node, group) => this.directory.lostDiskOf(node, group) !== undefined,
       isRefusing: (group) => this.directory.isRefusing(group),
       refusalOf: (group) => this.lostMajorities.refusal('fail', group),
     };

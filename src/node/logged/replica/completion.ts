@@ -59,10 +59,13 @@ export class Completion {
   advance(): void {
     const { readiness, links } = this.#environment.context;
     const live = this.#peers.filter((id) => links.isLive(id));
-    if (this.#isCancelled || !readiness.isFull || live.length + 1 < this.#group.quorum) return;
+    // A member that is still fetching the rows of a lost disk makes no majority with this one, although it may vote.
+    const intact = live.filter((id) => !this.#environment.hasLostDisk(id, this.#group));
+    const areEnough = intact.length + 1 >= this.#group.quorum || live.length === this.#peers.length;
+    if (this.#isCancelled || !readiness.isFull || !areEnough) return;
     const hasLostData = (id: NodeId): boolean =>
       this.#environment.inabilityOf(id, this.#group) === 'lost-data';
-    const prompt = live.filter((id) => !links.isSlow(id) && !hasLostData(id));
+    const prompt = intact.filter((id) => !links.isSlow(id) && !hasLostData(id));
     // The first pass leaves out slow members if a majority remains, because the node is not ready until that pass ends. It also leaves
     // out those that have lost data, which refuse comparisons while any member is down.
     const peers = this.isFetched || prompt.length + 1 < this.#group.quorum ? live : prompt;
