@@ -3,7 +3,8 @@
  * (`sim/world/reachability.ts`) whether it had to. No reply reveals a fallback, so the nodes report them through two hooks.
  *
  * A request needs a majority of the replicas of each key, or its R or W if that is more. A request across slots, or for a
- * partition that is lent, also needs the wide group. So may a script, for its undeclared keys. Shortly before the fallback, too many of them must have been:
+ * partition that is lent, also needs the wide group. So may a script, for its undeclared keys, and a request on a leaderless key,
+ * which only a loan brings to a log. Shortly before the fallback, too many of them must have been:
  *
  * - for a read or blind write of one key, without a prompt path from its node, directly or through one other;
  * - for any other request, down: shut down, or without any path for a sustained time. While one replica is down, another that has
@@ -92,8 +93,9 @@ export class FallbackMonitor {
     groups.environment.onFallback = (lane, operation) => {
       this.#reported.set(node, (this.#reported.get(node) ?? 0) + 1);
       const keys = keysOf(lane, operation);
-      const isScript = operation.operation === SCRIPT_TRANSACTION;
-      this.#record(machine, lane, kindOf(operation, keys), false, keys, operation.policy, isScript);
+      const mayBeWide =
+        operation.operation === SCRIPT_TRANSACTION || !isLoggedPolicy(operation.policy, lane.n);
+      this.#record(machine, lane, kindOf(operation, keys), false, keys, operation.policy, mayBeWide);
     };
     node.onSplit = (keys, policy, isReadOnly) => {
       // Without a log, nothing isolates the keys of one slot anyway.
