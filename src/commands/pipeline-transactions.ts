@@ -15,14 +15,13 @@ import { isAwaited } from './blocking/awaited-keys.ts';
 import { mayNeedSteps } from './dump/restore-steps.ts';
 import { hasLargeKey, noteLargeKey } from './execution/large-keys.ts';
 import { replyCounted } from './execution/lookups.ts';
-import { trackExpiry } from './execution/snapshot.ts';
 import { areInOneSlot, maySpanSlots } from './execution/transaction-scope.ts';
 import { mayShareTransaction, VALUE_FAMILIES } from './multi-key.ts';
 import { admitCombinedId } from './once/commands.ts';
 import { type Footprint, GROUP_NONE, GROUP_WIDE } from './session/pipeline-order.ts';
 import { TRANSACTION_BYTES_MAX } from './session/queued-commands.ts';
 import { Call } from './table/command.ts';
-import { executeAsTransaction, sendTransaction } from './transactions/send.ts';
+import { executeAsTransaction, sendTransaction, trackExpiry } from './transactions/send.ts';
 
 /** The most scripts in one transaction. Each may block the node until it moves to a thread. */
 const scriptsMax = 16;
@@ -74,7 +73,8 @@ function mayLeadWide(call: Call): boolean {
 }
 
 function mayRunWide(call: Call): boolean {
-  if (!(call.group >= 0 || call.group === GROUP_WIDE) || !call.keepsOrder) return false;
+  if (call.keys.length === 0 || !(call.group >= 0 || call.group === GROUP_WIDE) || !call.keepsOrder)
+    return false;
   if (hasLargeKey(call)) return false;
   // A blocked client is served only after the whole transaction, whose later commands could see or remove its element.
   if (call.keys.some((key) => isAwaited(call.node, key))) return false;

@@ -21,7 +21,7 @@ import {
   maySpanSlots,
 } from '../execution/transaction-scope.ts';
 import type { Call, Handler } from '../table/command.ts';
-import { executeAsTransaction, executeUpdate } from '../transactions/send.ts';
+import { executeAsTransaction, executeUpdate, sendIfBehindWrite } from '../transactions/send.ts';
 import { type CollectionBefore, emitCollectionEvents } from './collection-events.ts';
 import { replyAfterSteps, replyWithoutPause } from './long-commands.ts';
 
@@ -114,8 +114,8 @@ export const WITH_OWN_ORDER: ReadingOptions = {
 export function readingAny(run: CollectionRun, options: ReadingOptions = {}): Handler {
   return (call) => {
     const { data, keys } = call;
-    if (isBeforeWrite(call)) executeAsTransaction([call]);
-    else if (keys.length === 1 && data.readValues !== undefined) {
+    if (sendIfBehindWrite(call)) return;
+    if (keys.length === 1 && data.readValues !== undefined) {
       data.readValues(call.key, call.requestOptions, (error, values) => {
         if (call.replied) return;
         try {
@@ -158,11 +158,6 @@ function replyWithValues(call: Call, values: Values, run: CollectionRun, options
 function countLookup({ context: { statistics }, data }: Call, key: ByteString, kind: number): void {
   statistics.countLookup(kind !== 0);
   if (kind === 0) data.notifyKeyspaceEvent(key, 'keymiss');
-}
-
-/** Returns true if a read should run as a transaction, which takes one request however large its collection is. */
-function isBeforeWrite(call: Call): boolean {
-  return call.keys.length === 1 && call.session.pipeline.isBeforeWrite(call);
 }
 
 /**

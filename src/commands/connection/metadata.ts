@@ -98,7 +98,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
     summary: 'Change the selected database for the current connection',
     complexity: 'O(1)',
     syntax: 'index',
-    order: 'barrier',
+    order: 'in-turn',
     differs:
       'There are databases 0 to 15. Each of databases 1 to 15 is stored in a single slot: see [differences from Redis](../coding/redis-differences.md).',
   },
@@ -114,7 +114,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
         since: '5.0.0',
         summary: 'Returns the client ID for the current connection',
         complexity: 'O(1)',
-        order: 'barrier',
+        order: 'in-turn',
       },
       {
         name: 'getname',
@@ -122,7 +122,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
         since: '2.6.9',
         summary: 'Get the current connection name',
         complexity: 'O(1)',
-        order: 'barrier',
+        order: 'in-turn',
       },
       {
         name: 'setname',
@@ -132,7 +132,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
         summary: 'Set the current connection name',
         complexity: 'O(1)',
         syntax: 'connection-name',
-        order: 'barrier',
+        order: 'in-turn',
       },
       {
         name: 'setinfo',
@@ -142,7 +142,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
         summary: 'Set information about the client library of the connection',
         complexity: 'O(1)',
         syntax: '(attr=LIB-NAME libname|LIB-VER libver)',
-        order: 'barrier',
+        order: 'in-turn',
       },
       {
         name: 'capa',
@@ -151,7 +151,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
         summary: 'Declare capabilities of the client',
         complexity: 'O(1)',
         syntax: 'capability...',
-        order: 'barrier',
+        order: 'in-turn',
         differs:
           'A command of Valkey. Only the `CAPA` filters of `CLIENT LIST` and `CLIENT KILL` use the capability.',
       },
@@ -162,7 +162,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
         since: '6.2.0',
         summary: 'Returns information about the current client connection',
         complexity: 'O(1)',
-        order: 'barrier',
+        order: 'in-turn',
         differs: 'As `CLIENT LIST`.',
       },
       {
@@ -193,7 +193,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
         summary: 'Set client eviction mode for the current connection',
         complexity: 'O(1)',
         syntax: '(enabled=ON|OFF)',
-        order: 'barrier',
+        order: 'in-turn',
         differs:
           'The flag is shown in `CLIENT LIST` but has no effect: the limits on client buffers apply to every connection.',
       },
@@ -225,7 +225,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
         summary: 'Instruct the server about tracking or not keys in the next request',
         complexity: 'O(1)',
         syntax: '(mode=YES|NO)',
-        order: 'barrier',
+        order: 'in-turn',
       },
       {
         name: 'trackinginfo',
@@ -233,7 +233,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
         since: '6.2.0',
         summary: 'Return information about server assisted client side caching for the current connection',
         complexity: 'O(1)',
-        order: 'barrier',
+        order: 'in-turn',
       },
       {
         name: 'getredir',
@@ -241,7 +241,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = commandFamily('connec
         since: '6.0.0',
         summary: 'Get tracking notifications redirection client ID if any',
         complexity: 'O(1)',
-        order: 'barrier',
+        order: 'in-turn',
       },
       {
         name: 'unblock',

@@ -1,6 +1,8 @@
 /** Counts the hits and misses of reads that have run in a transaction, which keeps no statistics. */
 
+import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
+import { replyBytes } from '../monitoring/call-size.ts';
 import type { Call } from '../table/command.ts';
 
 /** Returns how many keys a command has found, if its reply shows that. */
@@ -19,5 +21,6 @@ export function replyCounted(call: Call, reply: RespValue): void {
     statistics.keyspaceHits += hits;
     statistics.keyspaceMisses += call.keys.length - hits;
   }
+  if (call.mode === 'read' && replyBytes(reply) > LARGE_BYTES) call.session.pipeline.hasLargeRows = true;
   call.reply(reply);
 }

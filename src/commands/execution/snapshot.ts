@@ -18,7 +18,7 @@ import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { withoutValue } from '../session/option-variants.ts';
 import type { Call, Handler } from '../table/command.ts';
-import { sendTransaction } from '../transactions/send.ts';
+import { sendTransaction, trackExpiry } from '../transactions/send.ts';
 import { replyCounted } from './lookups.ts';
 import { gather, performWith, silent } from './node-requests.ts';
 import {
@@ -55,12 +55,6 @@ export function readSnapshot(call: Call, byKey: Handler): void {
     trackExpiry(call);
     sendTransaction([call], (error, [reply]) => finishSnapshot(call, byKey, error, reply!));
   }
-}
-
-/** Call it for a read that runs as a transaction, which reports no expiry times. A client that caches the values needs them. */
-export function trackExpiry(call: Call): void {
-  if (call.session.tracking === undefined) return;
-  for (const key of call.keys) call.node.read(key, withoutValue(silent(call)), () => {});
 }
 
 function finishSnapshot(call: Call, byKey: Handler, error: CodedError | undefined, reply: RespValue): void {

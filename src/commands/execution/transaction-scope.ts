@@ -68,8 +68,8 @@ export function needsAtomicity(call: Call, key: ByteString, error?: CodedError):
 }
 
 /** Returns `Footprint.group` for a call with keys. */
-export function groupOfCall(call: Call): number {
-  const { node, keys, requestOptions } = call;
+export function groupOfCall(call: Call, keys: readonly ByteString[] = call.keys): number {
+  const { node, requestOptions } = call;
   const first = node.groupOf(keys[0]!, requestOptions);
   let isOne = true;
   for (let at = 1; at < keys.length; at++) {
@@ -79,7 +79,7 @@ export function groupOfCall(call: Call): number {
     isOne = false;
   }
   if (isOne) return first;
-  return maySpanSlots(call) ? GROUP_WIDE : GROUP_SPLIT;
+  return maySpanSlots(call, keys) ? GROUP_WIDE : GROUP_SPLIT;
 }
 
 /** Returns a function whose result differs for two of these keys that no transaction in one slot may share. */

@@ -64,7 +64,7 @@ export function holdMessagesBehind(call: Call): void {
     session.subscriptions ??= new Subscriptions(call.node.pubsub, session);
   const { subscriptions } = session;
   if (subscriptions === undefined || (subscriptions.size === 0 && !isExec)) return;
-  if (command.flags.has('blocking') || (command.barrier && !command.takesPolicy && !isExec)) return;
+  if (call.barrier && (command.flags.has('blocking') || !(command.takesPolicy || isExec))) return;
   call.complete = subscriptions.order.start(call.complete);
 }
 

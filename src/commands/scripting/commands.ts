@@ -17,7 +17,7 @@ import { isWord, refuse } from '../arguments.ts';
 import { afterSteps } from '../collections/long-commands.ts';
 import { ERROR_TOO_FEW_KEYS, errorReply } from '../error-replies.ts';
 import { gather } from '../execution/node-requests.ts';
-import { publishAll } from '../execution/outbox.ts';
+import { publishInTurn } from '../execution/outbox.ts';
 import { areInOneSlot, isIndivisible, maySpanSlots, withSpan } from '../execution/transaction-scope.ts';
 import { type QueuedCommand, TRANSACTION_BYTES_MAX } from '../session/queued-commands.ts';
 import type { Session } from '../session/session.ts';
@@ -172,7 +172,7 @@ function* runWithoutKeys(
  */
 function publishAndReply(call: Call, { reply, published }: ScriptResult): void {
   const { outbox } = call.context;
-  if (outbox === undefined) publishAll(call.node, published, () => call.reply(reply));
+  if (outbox === undefined) publishInTurn(call, published, () => call.reply(reply));
   else {
     for (const one of published) outbox.push(one);
     call.reply(reply);

@@ -1,15 +1,14 @@
 /**
  * Runs the pipelined commands of one connection concurrently, but in order wherever the order is promised.
  *
- * Commands wait in one FIFO queue. The head starts unless it must wait for an earlier command (`mustWait`). A barrier
- * (HELLO, WAIT, EXEC, …) waits for all earlier commands, and then runs alone.
+ * Commands wait in one FIFO queue. The head starts unless it must wait for an earlier command (`Wait`, `mustWait`).
  *
  * **Within a group**, the node executes a connection's requests in the order in which they were made. A command therefore
- * starts once the earlier ones have made their last request, which most do as they start.
+ * starts once the earlier ones have made their last request, which most do as they start, and all share their commits.
  *
- * A read cannot know that in advance: if it finds a large value or collection, it needs a second request. Later reads
- * start beside it anyway, but their replies wait. If the second request comes, they have overtaken it, and run again.
- * A write cannot run again, so it waits.
+ * A read of a row needs a second request if it finds a large value or collection. Behind a write, it is therefore sent as a
+ * transaction, which never does. Otherwise later reads start beside it, but their replies wait. If the second request comes,
+ * they have overtaken it, and run again. A write cannot run again, so it waits.
  *
  * **Between groups**, a command waits until the earlier ones are done, because no node orders the requests of two logs. Commands
  * that would take turns in this way are combined into one transaction instead (`pipeline-transactions.ts`).
@@ -54,14 +53,28 @@ export type Stage =
 
 export type SentStage = 'sent' | 'sent-tentatively';
 
+/** The earlier commands for which a command waits. */
+export type Wait =
+  /** Those that could take effect after it: in another group, on a leaderless key, or by a request that is still to come. */
+  | 'conflicts'
+  /**
+   * Those that have yet to make their last request, which may depend on the connection's state. This is for the commands that change
+   * that state, such as MULTI and SELECT, and for EXEC, which also waits for the commands of other groups.
+   */
+  | 'requests'
+  /** The writes, and the reads that keep their order. A subscriber can then read what was written before a PUBLISH. */
+  | 'writes'
+  /** All of them, and the later ones wait for it: a barrier, such as HELLO, WAIT or a command that may block. */
+  | 'all'
+  /** None, since it has no effect yet: it is refused, queued for EXEC, or admitted in order to wait. */
+  | 'nothing';
+
 export interface Footprint {
   /** The keys it touches; empty for a command that touches none. */
   readonly keys: readonly ByteString[];
   readonly mode: KeyMode;
-  /** True if it waits for all earlier commands and blocks all later ones. */
-  readonly barrier: boolean;
-  /** True if it waits for all earlier writes, to any key, and for the reads that keep their order. Once started, it blocks nothing. */
-  readonly afterWrites: boolean;
+  /** True if it is known to publish messages, which those of later commands must not overtake. */
+  readonly publishes: boolean;
   /** True for a blind write that the node keeps behind earlier ones to its leaderless keys. */
   readonly overlaps: boolean;
   /** True for a read without side effects. */
@@ -70,19 +83,19 @@ export interface Footprint {
   readonly keepsOrder: boolean;
   /** Ignored for a read. */
   readonly rank: WriteRank;
-  /** `PipelineOrder` sets these two. */
+  /** `PipelineOrder` sets it. */
   stage: Stage;
-  group: number;
-  /** Returns the current group of its keys, or one of the `GROUP_` constants. */
-  findGroup(): number;
+  /** The group of its keys, or one of the `GROUP_` constants. */
+  readonly group: number;
+  readonly waitsFor: Wait;
+  /** Brings `group` and `waitsFor` of a waiting command up to date. They depend on the topology and on the connection's state. */
+  classify(): void;
   /** Runs the command. `leave` must be called once when it completes. */
   start(): void;
 }
 
 /** The most commands of one connection that run concurrently. */
 const activeMax = 128;
-/** How many queued commands `isBeforeWrite` examines. */
-const lookaheadMax = 8;
 
 /** The reason why a command has not started. It holds at least until `earlier` leaves `stage`. */
 interface Obstacle {
@@ -96,11 +109,12 @@ export class PipelineOrder {
   #headObstacle: Obstacle | undefined;
   /** The commands that have left the queue and are not done, in pipeline order. */
   readonly #active: Footprint[] = [];
-  #isBarrierActive = false;
   /** Active commands that have not started. */
   readonly #postponed = new Map<Footprint, Obstacle | undefined>();
   /** Reads whose replies wait for earlier reads; see `confirm`. */
   readonly #unconfirmed = new Map<Footprint, () => void>();
+  /** See `afterPublishers`. */
+  readonly #unpublished = new Map<Footprint, () => void>();
   /** Reads that wait to fetch a large row; see `defer`. */
   readonly #deferred = new Map<Footprint, () => void>();
   #isResuming = false;
@@ -152,21 +166,33 @@ export class PipelineOrder {
     else this.#advance();
   }
 
+  /**
+   * Calls `publish` once the messages of a running command cannot overtake those of an earlier one. An earlier PUBLISH may still be
+   * waiting for its writes when this command's result arrives.
+   */
+  afterPublishers(command: Footprint, publish: () => void): void {
+    if (this.#followsPublisher(command)) this.#unpublished.set(command, publish);
+    else publish();
+  }
+
+  #followsPublisher(command: Footprint): boolean {
+    const first = this.#active.findIndex(({ publishes }) => publishes);
+    return first >= 0 && this.#active.includes(command, first + 1);
+  }
+
   // Reads that need a second request.
 
-  /** Returns true if a write would soon wait for this read, which should then make do with one request. */
-  isBeforeWrite(read: Footprint): boolean {
+  /** Returns true if a read is answered only after a commit. It should make do with one request, or later writes would wait as long. */
+  isBehindWrite(read: Footprint): boolean {
     if (read.group === GROUP_NONE || this.hasLargeRows) return false;
-    const end = Math.min(this.#queue.length, this.#queueAt + lookaheadMax);
-    for (let at = this.#queueAt; at < end; at++) if (this.#queue[at]!.mode !== 'read') return true;
-    return false;
+    return this.#active.some((other) => other !== read && other.group === read.group && mayWrite(other));
   }
 
   /** Returns true if a read should `defer` a large row, so that a pipeline does not hold many of them in memory. */
   shouldDefer(read: Footprint): boolean {
     // Reads of different groups take turns, so each is the first. They too must wait for the client to take its replies.
     const isBehindOthers = read !== this.#active[0] || (this.hasLargeRows && read !== this.#resumed);
-    return read.stage === 'started' && isBehindOthers && !this.isBeforeWrite(read);
+    return read.stage === 'started' && isBehindOthers && !this.isBehindWrite(read);
   }
 
   /** Suspends a read until the client has taken the earlier replies. No queued command starts meanwhile. */
@@ -270,10 +296,10 @@ export class PipelineOrder {
    */
   peekAfter(first: Footprint, joins: (next: Footprint) => boolean): Footprint[] {
     const found: Footprint[] = [];
-    if (this.#active.some((other) => other !== first && other.keys.length > 0)) return found;
+    if (this.#active.some((other) => other !== first && accessesData(other))) return found;
     for (let at = this.#queueAt; at < this.#queue.length; at++) {
       const next = this.#queue[at]!;
-      next.group = next.findGroup();
+      next.classify();
       if (!joins(next)) break;
       found.push(next);
     }
@@ -286,10 +312,13 @@ export class PipelineOrder {
     this.#advance();
   }
 
-  /** Starts the combined commands again, each in its turn. Their transaction must have had no effect. */
-  restart(combined: Iterable<Footprint>): void {
-    for (const command of combined) {
-      assert(command.stage === 'combined', 'only combined commands start again');
+  /** Starts commands again, each in its turn. They must have had no effect, and later commands may pass them. */
+  restart(commands: Iterable<Footprint>): void {
+    for (const command of commands) {
+      assert(
+        command.stage === 'combined' || command.publishes,
+        'only combined commands and PUBLISH start again',
+      );
       command.stage = 'waiting';
       this.#postponed.set(command, undefined);
     }
@@ -304,6 +333,7 @@ export class PipelineOrder {
     do {
       this.#advances = 1;
       if (this.#unconfirmed.size > 0) this.#confirmReads();
+      if (this.#unpublished.size > 0) this.#publish();
       if (this.#postponed.size > 0) this.#startPostponed();
       if (this.#deferred.size > 0) this.#resumeDeferred();
       while (this.#queueAt < this.#queue.length && this.#mayActivate(this.#queue[this.#queueAt]!))
@@ -316,6 +346,14 @@ export class PipelineOrder {
       if (this.#mayOvertake(read)) continue;
       this.#unconfirmed.delete(read);
       proceed();
+    }
+  }
+
+  #publish(): void {
+    for (const [command, publish] of this.#unpublished) {
+      if (this.#followsPublisher(command)) continue;
+      this.#unpublished.delete(command);
+      publish();
     }
   }
 
@@ -349,16 +387,10 @@ export class PipelineOrder {
   #mayActivate(command: Footprint): boolean {
     const active = this.#active;
     if (holds(this.#headObstacle)) return false;
-    if (active.length === 0) this.#isBarrierActive = command.barrier;
-    else if (
-      this.#isBarrierActive ||
-      active.length >= activeMax ||
-      this.#deferred.size > 0 ||
-      command.barrier
-    )
-      return false;
-    this.#headObstacle = this.#isBarrierActive ? undefined : obstacleOf(command, active, active.length);
+    if (active[0]?.waitsFor === 'all' || active.length >= activeMax || this.#deferred.size > 0) return false;
+    this.#headObstacle = obstacleOf(command, active, active.length);
     if (this.#headObstacle === undefined) return true;
+    if (command.waitsFor !== 'conflicts') return false;
     const { earlier } = this.#headObstacle;
     // No command on logged keys could pass it, and it may be combined with others while it is in the queue.
     if (command.group !== GROUP_NONE && command.keepsOrder) return false;
@@ -398,9 +430,23 @@ function holds(obstacle: Obstacle | undefined): boolean {
   return obstacle !== undefined && obstacle.earlier.stage === obstacle.stage;
 }
 
-/** Updates the group of a waiting command, and finds the last of the first `count` commands that it must wait for. */
+/** EXEC names no keys, but has a group. */
+function accessesData({ keys, mode, group, waitsFor }: Footprint): boolean {
+  return group !== GROUP_NONE || mode !== 'read' || (keys.length > 0 && waitsFor !== 'writes');
+}
+
+function isExec({ group, waitsFor }: Footprint): boolean {
+  return waitsFor === 'requests' && group !== GROUP_NONE;
+}
+
+function mayWrite(command: Footprint): boolean {
+  return command.mode !== 'read' || isExec(command);
+}
+
+/** Classifies a waiting command, and finds the last of the first `count` commands that it must wait for. */
 function obstacleOf(command: Footprint, commands: readonly Footprint[], count: number): Obstacle | undefined {
-  command.group = command.findGroup();
+  command.classify();
+  if (command.waitsFor === 'nothing') return undefined;
   const manyKeys = count > 0 && command.keys.length > 16 ? new Set(command.keys) : undefined;
   for (let at = count - 1; at >= 0; at--) {
     const earlier = commands[at]!;
@@ -415,6 +461,13 @@ function mustWait(
   earlier: Footprint,
   manyKeys: ReadonlySet<ByteString> | undefined,
 ): boolean {
+  if (later.waitsFor === 'all') return true;
+  // A subscriber may react to a message with a write, which an earlier read must not see.
+  if (later.waitsFor === 'writes')
+    return mayWrite(earlier) || (earlier.group !== GROUP_NONE && earlier.keepsOrder);
+  if (!accessesData(earlier)) return false;
+  if (!accessesData(later)) return later.waitsFor === 'requests' && earlier.stage !== 'sent';
+  if (isExec(later) || isExec(earlier)) return later.group !== earlier.group || earlier.stage !== 'sent';
   const areLogged = later.group !== GROUP_NONE && earlier.group !== GROUP_NONE;
   const areInOneLog = later.group === earlier.group && later.group !== GROUP_SPLIT;
   if (areLogged && !areInOneLog && (later.keepsOrder || earlier.keepsOrder)) return true;
@@ -424,10 +477,8 @@ function mustWait(
     if (earlier.stage !== 'sent-tentatively')
       return !(later.group === earlier.group && later.isRepeatable && earlier.isRepeatable);
   }
-  // A subscriber may react to a message with a write, which an earlier read must not see.
-  if (later.afterWrites && earlier.group !== GROUP_NONE && earlier.keepsOrder) return true;
   if (later.mode === 'read' && earlier.mode === 'read') return false;
-  if (later.afterWrites || outranks(later, earlier)) return true;
+  if (outranks(later, earlier)) return true;
   for (const key of earlier.keys) {
     if (!(manyKeys?.has(key) ?? later.keys.includes(key))) continue;
     const areLeaderless = later.group === GROUP_NONE && earlier.group === GROUP_NONE;

@@ -36,6 +36,8 @@ export class QueuedCommands {
   costBytes = 0;
   /** Their arguments, as they are sent to a leader. */
   argumentBytes = 0;
+  /** The keys that they name. A command without keys counts as one. */
+  keyCount = 0;
   #packed: PackedArguments | undefined = undefined;
   #shapes: number[] = [];
   /** The commands after the packed ones. A short transaction that arrives whole has no others. */
@@ -73,13 +75,14 @@ export class QueuedCommands {
     if (this.isAborted) return;
     for (const arg of queued.args) this.argumentBytes += arg.length + 4;
     this.costBytes += COMMAND_BYTES + queued.args.length * ARGUMENT_BYTES;
+    this.keyCount += queued.keys.length || 1;
     this.#unpacked.push(queued);
   }
 
   /** Makes EXEC fail, and frees the commands. */
   abort(): void {
     this.isAborted = true;
-    this.costBytes = this.argumentBytes = 0;
+    this.costBytes = this.argumentBytes = this.keyCount = 0;
     this.#packed = undefined;
     this.#shapes = [];
     this.#unpacked = [];

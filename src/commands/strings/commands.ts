@@ -37,14 +37,14 @@ import { currentString, emit, updating } from '../execution/updates.ts';
 import { withoutValue } from '../session/option-variants.ts';
 import type { Session } from '../session/session.ts';
 import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
-import { executeUpdate } from '../transactions/send.ts';
+import { executeUpdate, sendIfBehindWrite } from '../transactions/send.ts';
 import { meetsCondition, type ValueCondition } from './conditions.ts';
 import { readChunkedString } from './long-strings.ts';
-import { readRanges, STRING_EMPTY, sendIfBeforeWrite } from './ranges.ts';
+import { readRanges, STRING_EMPTY } from './ranges.ts';
 import { setOptionsOf } from './set-options.ts';
 
 function get(call: Call): void {
-  if (sendIfBeforeWrite(call) || readChunkedString(call, (value) => replyAfterSteps(call, bulkReply(value))))
+  if (sendIfBehindWrite(call) || readChunkedString(call, (value) => replyAfterSteps(call, bulkReply(value))))
     return;
   readString(call, (value) => call.reply(value ?? null));
 }

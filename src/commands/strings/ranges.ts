@@ -11,20 +11,10 @@ import { ERROR_WRONG_TYPE, readRow } from '../execution/node-requests.ts';
 import { changeString, currentString, emit } from '../execution/updates.ts';
 import { withoutValue } from '../session/option-variants.ts';
 import type { Call } from '../table/command.ts';
-import { executeAsTransaction } from '../transactions/send.ts';
+import { executeAsTransaction, sendIfBehindWrite } from '../transactions/send.ts';
 import { fitsOneRow, longStringError } from './long-strings.ts';
 
 export const STRING_EMPTY: StringBytes = new PlainString(BYTES_EMPTY);
-
-/**
- * Sends a read as a transaction if a write is queued, and returns true in that case. The write would otherwise
- * wait for the reply, because a chunked string takes a second request.
- */
-export function sendIfBeforeWrite(call: Call): boolean {
-  if (!call.session.pipeline.isBeforeWrite(call)) return false;
-  executeAsTransaction([call]);
-  return true;
-}
 
 /** Like `readString`. If the string is chunked, the command runs again at its leader, which has the index of the chunks. */
 export function readRanges(call: Call, then: (string: StringBytes | undefined) => void): void {
@@ -36,7 +26,7 @@ export function readRanges(call: Call, then: (string: StringBytes | undefined) =
     else if (view === undefined) executeAsTransaction([call]);
     else then(view.chunks(call.key));
   };
-  if (!sendIfBeforeWrite(call)) readRow(call, onRow, withoutValue(call.requestOptions), false);
+  if (!sendIfBehindWrite(call)) readRow(call, onRow, withoutValue(call.requestOptions), false);
 }
 
 /** Returns the length of the string at the call's key, or undefined if there is none. Throws WRONGTYPE for another type. */

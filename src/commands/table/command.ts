@@ -16,6 +16,7 @@ import { EVENTS_NEW } from '../../node/api/events.ts';
 import { decoded, inProtocol } from '../../resp/long-reply.ts';
 import { EncodedReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
+import { isWord } from '../arguments.ts';
 import type { BlockedClients } from '../blocking/blocked-clients.ts';
 import { runsInOwnSite } from '../cluster/own-site.ts';
 import { CommandError, internalErrorReply, replyOfError, replyOfThrown } from '../error-replies.ts';
@@ -28,6 +29,7 @@ import {
   type KeyMode,
   type SentStage,
   type Stage,
+  type Wait,
   type WriteRank,
 } from '../session/pipeline-order.ts';
 import type { Session } from '../session/session.ts';
@@ -93,9 +95,9 @@ export interface CommandSpec {
   /**
    * How the command is ordered within a pipeline; see `pipeline-order.ts`. `plain-write` is a `write` with
    * the minimum number of arguments, and an `update` with more. `after-writes` waits for all earlier writes.
-   * Omitted for a container.
+   * `in-turn` reads or changes only the connection's state, and replies at once. Omitted for a container.
    */
-  readonly order?: KeyMode | 'plain-write' | 'after-writes' | 'free' | 'barrier';
+  readonly order?: KeyMode | 'plain-write' | 'after-writes' | 'in-turn' | 'free' | 'barrier';
   /** Set for a command that adds to an index or a queue; see `WriteRank`. Scripts have the rank 1, and other commands 0. */
   readonly rank?: WriteRank;
   /**
@@ -230,7 +232,7 @@ export interface CallRunner {
   readonly data: KeysApi;
   run(call: Call): void;
   /** See `Footprint`. Omitted if the calls are not in a pipeline. */
-  findGroup?(call: Call): number;
+  classify?(call: Call): void;
   keepsOrder?(call: Call): boolean;
   /** The call on whose behalf the calls run. */
   readonly outer?: Call;
@@ -258,7 +260,7 @@ export interface RequestId {
 }
 
 /** See `Call.barrier`. */
-const concurrentKeysMax = 128;
+export const CONCURRENT_KEYS_MAX = 128;
 
 /** One invocation of a command. */
 export class Call implements Footprint {
@@ -290,6 +292,8 @@ export class Call implements Footprint {
   #hasUsedNode = false;
   stage: Stage = 'waiting';
   group: number = GROUP_NONE;
+  waitsFor: Wait = 'conflicts';
+  publishes = false;
   #overlaps: boolean | undefined;
   #keepsOrder: boolean | undefined;
   /** The dispatcher has admitted and counted it. It starts a second time if the transaction that combines it with others fails. */
@@ -336,12 +340,15 @@ export class Call implements Footprint {
    */
   get barrier(): boolean {
     const { keys } = this;
-    const { barrier, spec } = this.command;
+    const { barrier, spec, readsFeed } = this.command;
     if (
-      keys.length > concurrentKeysMax &&
+      keys.length > CONCURRENT_KEYS_MAX &&
       (this.data.mayCrossSlots || slotOf(keys[0]!) === slotOf(keys.at(-1)!))
     )
       return true;
+    // XREAD and XREADGROUP block only with this option. A name that looks like it costs only the overlap.
+    if (spec.keys?.halfAfter !== undefined && !readsFeed)
+      return this.args.some((arg) => isWord(arg, 'BLOCK'));
     return barrier || (keys.length === 0 && spec.keys?.countAt !== undefined);
   }
 
@@ -359,8 +366,8 @@ export class Call implements Footprint {
     return this.#keepsOrder;
   }
 
-  findGroup(): number {
-    return this.#runner.findGroup?.(this) ?? GROUP_NONE;
+  classify(): void {
+    this.#runner.classify?.(this);
   }
 
   /** Reports that the call has made its last request of the node. Until then, or its reply, later writes of its group wait. */
@@ -373,10 +380,6 @@ export class Call implements Footprint {
     const { outer } = this.#runner;
     if (outer !== undefined) outer.readsAgain(false);
     else if (this.mode === 'read') this.session.pipeline.readsAgain(this, isIndependent);
-  }
-
-  get afterWrites(): boolean {
-    return this.command.afterWrites;
   }
 
   /**

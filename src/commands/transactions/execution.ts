@@ -15,7 +15,7 @@ import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { replyOfError } from '../error-replies.ts';
 import { joinBarrierOfAll, repliesBehindBarrier } from '../execution/barrier-reads.ts';
 import { gather } from '../execution/node-requests.ts';
-import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
+import { decodeOutboxMessage, publishInTurn } from '../execution/outbox.ts';
 import {
   areInOneSlot,
   isTooLarge,
@@ -24,6 +24,7 @@ import {
   withSpan,
 } from '../execution/transaction-scope.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
+import { GROUP_NONE } from '../session/pipeline-order.ts';
 import type { QueuedCommand, QueuedCommands } from '../session/queued-commands.ts';
 import { Call, type CallRunner } from '../table/command.ts';
 import {
@@ -48,6 +49,8 @@ export class Execution {
   /** The queued commands as sent to leaders, with script sources inlined. */
   #commands: readonly (readonly Uint8Array[])[] = [];
   readonly #watched: readonly WatchedKey[];
+  /** True if later commands of the connection may start before this one ends (`overlap.ts`). */
+  readonly #overlaps: boolean;
   readonly #databaseAfter: number;
   readonly #replies: RespValue[];
   readonly #division: Division;
@@ -64,6 +67,7 @@ export class Execution {
   constructor(call: Call, { list: queued, database }: QueuedCommands, watched: readonly WatchedKey[]) {
     this.#call = call;
     this.#queued = queued;
+    this.#overlaps = call.group !== GROUP_NONE;
     this.#databaseAfter = database;
     this.#watched = watched;
     this.#replies = new Array(queued.length).fill(null);
@@ -81,6 +85,7 @@ export class Execution {
     const watchedKeys = watched.map(({ key }) => key);
     this.#division = new Division(call, queued, watchedKeys, onData);
     this.#steps = [...this.#division.steps(), ...this.#local];
+    call.publishes = this.#local.length > 0;
   }
 
   start(): void {
@@ -106,7 +111,7 @@ export class Execution {
 
   #end(): void {
     const { context, session } = this.#call;
-    session.database = this.#databaseAfter;
+    if (!this.#overlaps) session.database = this.#databaseAfter;
     if (context.audit !== undefined)
       for (const [at, { index, args }] of this.#queued.entries())
         context.audit.logCommand(session.requester, context.table.all[index]!, args, this.#replies[at]);
@@ -114,11 +119,12 @@ export class Execution {
     this.#call.reply(isLong ? flattened(this.#replies) : this.#replies);
   }
 
-  /** Returns false if the commands cannot wait for a barrier. EXEC runs alone on its connection, so nothing overtakes them. */
+  /** Returns false if the commands cannot wait for a barrier. Later commands wait until they have run, so nothing overtakes them. */
   #readBehindBarrier(part: Part): boolean {
     const call = this.#call;
     const { context, session, requestOptions } = call;
     const { all } = context.table;
+    if (this.#overlaps && (session.pipeline.pending > 1 || session.hasMoreInput)) return false;
     if (this.#watched.length > 0 || session.tracking !== undefined || part.length > barrierReadsMax)
       return false;
     if (this.#begun > 1 || !part.every((at) => all[this.#queued[at]!.index]!.readsRows)) return false;
@@ -172,6 +178,7 @@ export class Execution {
         else this.#resume();
       },
     );
+    if (this.#overlaps && isOnlyPart) this.#call.sent();
   }
 
   #routingKeyOf(part: Part): ByteString {
@@ -248,7 +255,7 @@ export class Execution {
         for (let index = 0; index < part.length; index++)
           this.#replies[part[index]!] = replies[index] ?? null;
         const published = replies.slice(part.length).map(decodeOutboxMessage);
-        publishAll(this.#call.node, published, () => done(undefined, reply !== null));
+        publishInTurn(this.#call, published, () => done(undefined, reply !== null));
       } catch (thrown) {
         this.#call.abort(thrown);
       }
@@ -272,7 +279,7 @@ export class Execution {
   #runStandalone(at: number): void {
     const { context, data, session, requestOptions } = this.#call;
     const { index, args, keys, database } = this.#queued[at]!;
-    session.database = database;
+    if (!this.#overlaps) session.database = database;
     const command = context.table.all[index]!;
     context.statistics.countCall(index);
     const finish = (call: Call, reply: RespValue | undefined): void => {

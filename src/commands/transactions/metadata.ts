@@ -10,7 +10,7 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('tran
     since: '1.2.0',
     summary: 'Mark the start of a transaction block',
     complexity: 'O(1)',
-    order: 'barrier',
+    order: 'in-turn',
   },
   {
     name: 'exec',
@@ -27,7 +27,7 @@ export const TRANSACTIONS_COMMANDS: readonly CommandSpec[] = commandFamily('tran
     since: '2.0.0',
     summary: 'Discard all commands issued after MULTI',
     complexity: 'O(1)',
-    order: 'barrier',
+    order: 'in-turn',
   },
   {
     name: 'watch',

@@ -11,10 +11,12 @@ import type { RespValue } from '../../resp/value.ts';
 import { WIDE_KEY } from '../../ring/slots.ts';
 import { replyOfError } from '../error-replies.ts';
 import { replyCounted } from '../execution/lookups.ts';
+import { silent } from '../execution/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
 import { policyOf, withSpan } from '../execution/transaction-scope.ts';
 import { encodeStep, optionsOfSteps } from '../once/exec-steps.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
+import { withoutValue } from '../session/option-variants.ts';
 import type { SentStage } from '../session/pipeline-order.ts';
 import type { Call } from '../table/command.ts';
 import {
@@ -42,6 +44,14 @@ export function sendTransaction(
   const isCombined = first.stage === 'combined';
   const name = isCombined ? PIPELINE_TRANSACTION : EXEC_TRANSACTION;
   const hasScript = calls.some(({ command }) => command.spec.family === 'scripting');
+  const publishAndEnd = (replies: readonly RespValue[]): void => {
+    try {
+      publishAll(first.node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
+      done(undefined, replies);
+    } catch (thrown) {
+      abortAll(calls, thrown);
+    }
+  };
   const send = (commands: readonly (readonly Uint8Array[])[]): void => {
     const { database, protocol } = session;
     const { eventClasses } = data;
@@ -69,12 +79,10 @@ export function sendTransaction(
           error === undefined
             ? decodeReplies(reply)
             : calls.map((call, at) => replyOfError(isRead(call, at) ? readErrorOf(error) : error));
-        if (replies.length > calls.length)
-          publishAll(first.node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
-        done(error, replies);
+        if (replies.length <= calls.length) done(error, replies);
+        else session.pipeline.afterPublishers(first, () => publishAndEnd(replies));
       } catch (thrown) {
-        const unanswered = calls.filter(({ replied }) => !replied);
-        for (const call of unanswered.length > 0 ? unanswered : [first]) call.abort(thrown);
+        abortAll(calls, thrown);
       }
     });
     if (stage !== undefined) first.sent(stage);
@@ -83,6 +91,11 @@ export function sendTransaction(
     const queued = calls.map(({ command, args }) => ({ index: command.index, args }));
     inlineSources(first, queued, send);
   } else send(calls.map(({ args }) => args));
+}
+
+function abortAll(calls: readonly Call[], thrown: unknown): void {
+  const unanswered = calls.filter(({ replied }) => !replied);
+  for (const call of unanswered.length > 0 ? unanswered : calls.slice(0, 1)) call.abort(thrown);
 }
 
 /** Returns true for scripts and SORT, which find keys as they run, so the leader checks permissions. */
@@ -153,4 +166,21 @@ export function executeAsTransaction(calls: readonly Call[], then: () => void = 
 function executeSequentially([call, ...others]: readonly Call[], then: () => void): void {
   if (call === undefined) then();
   else executeAsTransaction([call], () => executeSequentially(others, then));
+}
+
+/**
+ * Sends a read of one key as a transaction if it follows a write of its pipeline, and returns true in that case. A read of the row
+ * may need a second request, so later writes would wait for its reply, which follows the earlier write's commit.
+ */
+export function sendIfBehindWrite(call: Call): boolean {
+  if (call.keys.length !== 1 || !call.session.pipeline.isBehindWrite(call)) return false;
+  trackExpiry(call);
+  executeAsTransaction([call]);
+  return true;
+}
+
+/** Call it for a read that runs as a transaction, which reports no expiry times. A client that caches the values needs them. */
+export function trackExpiry(call: Call): void {
+  if (call.session.tracking === undefined) return;
+  for (const key of call.keys) call.node.read(key, withoutValue(silent(call)), () => {});
 }

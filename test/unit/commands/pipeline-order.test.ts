@@ -7,6 +7,7 @@ import {
   type KeyMode,
   PipelineOrder,
   type Stage,
+  type Wait,
   type WriteRank,
 } from '../../../src/commands/session/pipeline-order.ts';
 
@@ -17,9 +18,9 @@ class FakeCommand implements Footprint {
   readonly name: string;
   readonly keys: readonly string[];
   readonly mode: KeyMode;
-  readonly barrier: boolean;
+  waitsFor: Wait;
   readonly overlaps: boolean;
-  afterWrites = false;
+  publishes = false;
   rank: WriteRank = 0;
   stage: Stage = 'waiting';
   group = GROUP_NONE;
@@ -29,13 +30,11 @@ class FakeCommand implements Footprint {
     this.name = name;
     this.mode = mode;
     this.keys = keys;
-    this.barrier = barrier;
+    this.waitsFor = barrier ? 'all' : 'conflicts';
     this.overlaps = overlaps && mode === 'write';
   }
 
-  findGroup(): number {
-    return this.group;
-  }
+  classify(): void {}
 
   start(): void {
     assert.equal(this.started, false, 'a command starts once');
@@ -108,7 +107,7 @@ describe('the order of a pipeline', () => {
 
   it('starts a publish after the earlier writes, and delays no later command for it', () => {
     const message = (name: string): FakeCommand =>
-      Object.assign(new FakeCommand(name, 'read', []), { afterWrites: true });
+      Object.assign(new FakeCommand(name, 'read', []), { waitsFor: 'writes' as const });
     const [read, write, first] = [
       new FakeCommand('get', 'read', ['a']),
       new FakeCommand('set', 'write', ['b']),
@@ -178,15 +177,15 @@ describe('the order of a pipeline', () => {
       const command: Footprint = {
         keys: ['a'],
         mode: 'update',
-        barrier: false,
-        afterWrites: false,
+        publishes: false,
         overlaps: false,
         rank: 0,
         isRepeatable: false,
         keepsOrder: false,
         stage: 'waiting',
         group: GROUP_NONE,
-        findGroup: () => GROUP_NONE,
+        waitsFor: 'conflicts',
+        classify() {},
         start: () => {
           count++;
           pipeline.leave(command);
@@ -315,7 +314,7 @@ function checkOrder(commands: readonly FakeCommand[]): void {
 function checkCompatible(running: readonly FakeCommand[]): void {
   for (const [index, earlier] of running.entries()) {
     for (const later of running.slice(index + 1)) {
-      assert.ok(!earlier.barrier && !later.barrier, 'a barrier runs alone');
+      assert.ok(earlier.waitsFor !== 'all' && later.waitsFor !== 'all', 'a barrier runs alone');
       if (!earlier.keys.some((key) => later.keys.includes(key))) continue;
       const reads = earlier.mode === 'read' && later.mode === 'read';
       const writes = earlier.mode === 'write' && later.mode === 'write' && later.overlaps;

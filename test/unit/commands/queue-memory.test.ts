@@ -31,15 +31,15 @@ test('a pipeline releases the commands that were batched with another', () => {
   const update = (): Footprint => ({
     keys: ['list'],
     mode: 'update',
-    barrier: false,
-    afterWrites: false,
+    publishes: false,
     overlaps: false,
     rank: 0,
     isRepeatable: false,
     keepsOrder: false,
     stage: 'waiting',
     group: GROUP_NONE,
-    findGroup: () => GROUP_NONE,
+    waitsFor: 'conflicts',
+    classify() {},
     start() {},
   });
   assertNoGrowth(() => {
