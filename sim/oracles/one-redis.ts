@@ -15,7 +15,7 @@ import { INDEPENDENT_KEYS_MAX } from '../../src/commands/execution/transaction-s
 import { ErrorReply } from '../../src/resp/value.ts';
 import type { OpRecord } from '../monitors/history.ts';
 import type { Plan } from '../plans/plan-types.ts';
-import { SMALL_PAIR_BYTES_MAX, WIDE_COMMAND_KEYS } from '../workloads/pipeline-commands.ts';
+import { plainCommandOf, SMALL_PAIR_BYTES_MAX, WIDE_COMMAND_KEYS } from '../workloads/pipeline-commands.ts';
 import type { ConnectionRecord, PipelinedCommand } from '../workloads/pipelines.ts';
 import type { CommandLine, Reply } from '../world/resp.ts';
 import type { Step } from './linearizability/redis-model.ts';
@@ -117,7 +117,9 @@ export function stepsOf(
   replies: readonly Reply[] | undefined,
 ): Step[] {
   let database = first;
-  return commands.flatMap((words, at) => {
+  return commands.flatMap((sent, at) => {
+    const words = plainCommandOf(sent);
+    if (words === undefined) return [];
     const reply = replies && (at < replies.length ? replies[at]! : new ErrorReply('ERR', 'no reply'));
     if (words[0] === 'SELECT') database = Number(words[1]);
     const fails = isOversized(words) && (reply === undefined || isDefiniteError(reply));

@@ -29,6 +29,24 @@ export const SMALL_PAIR_BYTES_MAX: number = 32 * 1024;
 /** More keys than a node puts in a transaction where a policy lets it divide a command. */
 export const WIDE_COMMAND_KEYS = 5100;
 
+/** It runs the command in its arguments on its key. */
+const script = 'return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))';
+const withPolicy = ['DURE.WITH', 'PC/EC', 'DO'];
+/** Libraries send these between an application's commands. They access no key. */
+const interleaved: readonly CommandLine[] = [
+  ['PING'],
+  ['CLIENT', 'SETNAME', 'app'],
+  ['PUBLISH', 'p:news', 'x'],
+];
+
+/** Returns the command on keys that a line amounts to, if any. */
+export function plainCommandOf(words: CommandLine): CommandLine | undefined {
+  const [name, , , key, inner, ...rest] = words;
+  if (name === 'EVAL' && words[1] === script) return [inner!, key!, ...rest];
+  if (name === withPolicy[0]) return words.slice(withPolicy.length);
+  return interleaved.some(([each]) => each === name) ? undefined : words;
+}
+
 /** What a run may send beside ordinary commands. */
 export interface Allowance {
   /** Flushes of database 0, which delete the keys of the other workloads too. */
@@ -88,6 +106,9 @@ export class PipelineCommands {
         if (draw < 0.25) return this.#transaction();
         if (draw < 0.29) return this.#flush();
         if (draw < 0.37) return plain(this.#select());
+        if (draw < 0.45) return plain(random.pick(interleaved));
+        if (draw < 0.5) return plain([...withPolicy, ...this.#command()]);
+        if (draw < 0.6) return plain(this.#scripted());
         return plain(this.#oversized(false) ?? this.#command());
       },
     );
@@ -111,6 +132,7 @@ export class PipelineCommands {
       return { commands: all, flushesShared };
     }
     const inside = some(draw < 0.6 ? 0 : 2, 3);
+    if (draw >= 0.9) inside.push(random.chance(0.5) ? this.#scripted() : interleaved[2]!);
     if (draw < 0.45) inside.push(this.#select(), listing(), ['SELECT', '0']);
     else if (draw < 0.6) inside.splice(random.below(inside.length + 1), 0, listing());
     else if (draw < 0.8) inside.splice(random.below(inside.length), 0, this.#select());
@@ -171,6 +193,15 @@ export class PipelineCommands {
       () => (random.chance(0.5) ? ['HSET', hash, 'field', this.#token()] : ['HGET', hash, 'field']),
     ];
     return random.pick(draws)();
+  }
+
+  #scripted(): CommandLine {
+    const [name, key, ...rest] = this.#random.pick([
+      ['INCR', counter],
+      ['GET', this.#random.pick(strings)],
+      this.#set(this.#random.pick(strings)),
+    ]);
+    return ['EVAL', script, '1', key!, name!, ...rest];
   }
 
   #set(key: string): CommandLine {
