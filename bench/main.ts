@@ -7,6 +7,7 @@ import { stopAll } from './systems/processes.ts';
 
 const summaries: Readonly<Record<string, string>> = {
   cluster: 'throughput, latency and CPU time, beside other stores or another checkout',
+  app: "applications' mixes of commands, through one shared connection and through many",
   broad: 'every family of commands and every API with default settings, beside Valkey, Kvrocks and etcd',
   capacity: 'capacity against the number of nodes',
   failover: 'a fixed load while the leader fails, beside Redis or Valkey with Sentinel',

@@ -105,10 +105,12 @@ export function requireRunnable(isBuilt: boolean, directory: string = checkout):
 
 /** Returns the arguments of `node` that run `dure`: from the sources, or from the build as an installed package does. */
 export function programOf(isBuilt: boolean, source: string = checkout): readonly string[] {
-  if (!isBuilt) return [join(source, 'src/main/bin.mjs')];
+  // Without this flag, `dure` would execute itself again, and the profiler's next signal would end it.
+  const young = '--max-semi-space-size=8';
+  if (!isBuilt) return [young, join(source, 'src/main/bin.mjs')];
   const cli = join(source, 'dist/src/main/cli.js');
   if (!existsSync(cli)) throw new Error(`${cli} does not exist: run "npm run build" in ${source}`);
-  return ['--max-semi-space-size=8', cli];
+  return [young, cli];
 }
 
 async function acceptWrites(nodes: readonly Target[]): Promise<boolean> {
