@@ -6,13 +6,14 @@ import type { NodeStatus, StatusReason } from '../node/api/status.ts';
 import { REFUSED_RECENTLY_MS, verdictOf } from '../node/api/verdict.ts';
 
 /**
- * When the listener last rejected a connection or command, and since when it has been saturated, by
+ * When the listener last rejected a connection or command, and since when it has been saturated or has delayed commands, by
  * `performance.now()`. Implemented by `ServerStatistics`.
  */
 export interface RejectionTimes {
   readonly connectionRejectedAt?: number;
   readonly commandRefusedAt?: number;
   readonly saturatedSince?: number;
+  readonly delayedSince?: number;
 }
 
 /** A shorter saturation is a burst, which needs no attention. */
@@ -44,9 +45,11 @@ export function withClientLimits(status: NodeStatus, times: RejectionTimes): Nod
         'look for clients that do not read their replies (CLIENT LIST), or raise limits.bufferedBytesMax',
     });
   }
-  const isSaturated =
-    performance.now() - (times.saturatedSince ?? Number.POSITIVE_INFINITY) >= saturatedMsMin;
-  if (found.length === 0 && !isSaturated) return status;
+  const isLasting = (since = Number.POSITIVE_INFINITY): boolean =>
+    performance.now() - since >= saturatedMsMin;
+  const isSaturated = isLasting(times.saturatedSince);
+  const isDelayed = isLasting(times.delayedSince);
+  if (found.length === 0 && !isSaturated && !isDelayed) return status;
   const reasons = [...found, ...status.reasons];
   if (isSaturated && (status.wideShare ?? 0) > 0.5) {
     reasons.push({
@@ -67,6 +70,17 @@ export function withClientLimits(status: NodeStatus, times: RejectionTimes): Nod
       what: `${subject} receives more commands than the cluster can execute`,
       meaning: 'the clients that send most wait longer; no command is rejected or lost',
       action: 'nothing during a bulk load; otherwise reduce the load or add nodes, and check disk latency',
+    });
+  } else if (isDelayed) {
+    reasons.push({
+      code: 'pipeline-delayed',
+      severity: 'degraded',
+      subject,
+      what: `commands at ${subject} wait over a second behind the earlier ones of their connection`,
+      meaning:
+        'a client sends more through one connection than runs in order there; nothing is rejected or lost',
+      action:
+        'nothing during a bulk load; otherwise spread that client over several connections (CLIENT LIST)',
     });
   }
   return { ...status, reasons, verdict: verdictOf(reasons) };

@@ -21,6 +21,7 @@ import { UNPACKED_ARGUMENTS_MAX } from '../resp/feed.ts';
 import { PackedArguments } from '../resp/packed-arguments.ts';
 import { DroppedCommand, type ParsedCommand, ProtocolError, RequestParser } from '../resp/parser.ts';
 import { EncodedReply, ErrorReply, type RespValue } from '../resp/value.ts';
+import { Arrivals } from './arrivals.ts';
 import { type ClientScheduler, Flow } from './client-scheduler.ts';
 import type { CommandBudget } from './command-budget.ts';
 import { CostlyCommands } from './costly-commands.ts';
@@ -150,9 +151,11 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   #socketClosed = false;
   /** Since when the client has been unauthenticated. */
   #unauthenticatedSince: number;
-  /** When bytes last arrived, and when a command was last in flight. */
-  #arrivedAt: number;
+  readonly #arrivals: Arrivals;
+  /** When a command was last in flight. */
   #commandAt: number;
+  /** When the first command after a blocked one started; infinite until it does. */
+  #unblockedAt = 0;
 
   /** @param now monotonic milliseconds, like all times in this class */
   constructor(socket: Socket, host: ConnectionHost, options: SessionOptions, now: number) {
@@ -168,7 +171,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     this.#replies = new ReplyQueue(host.tickets, this);
     this.#control = new FlowControl(this, socket, host, host.executor.replyBytesMax ?? 0);
     this.#unauthenticatedSince = now;
-    this.#arrivedAt = now;
+    this.#arrivals = new Arrivals(now);
     this.#commandAt = now;
     readFrom(socket, (chunk) => this.#onData(chunk));
     socket.on('drain', () => this.#onDrain());
@@ -212,7 +215,15 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     return this.#inputEnded;
   }
 
+  recordWait(arrivedAt: number, startedAt: number): void {
+    if (this.session.blocked) return;
+    // The client has chosen to wait behind its blocking command.
+    this.#unblockedAt = Math.min(this.#unblockedAt, startedAt);
+    this.#host.statistics.recordWait(startedAt - Math.max(arrivedAt, this.#unblockedAt));
+  }
+
   onBlocked(): void {
+    this.#unblockedAt = Number.POSITIVE_INFINITY;
     this.#costly?.suspend();
     this.#host.scheduler.release(this.#flow);
   }
@@ -342,9 +353,10 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     const host = this.#host;
     if (host.retirePoint !== undefined) this.retire();
     if (this.discardsInput) return;
+    if (this.#control.isPaused && this.#parser.bufferedBytes > 0) this.#arrivals.keep(this.inputBytes);
     this.inputBytes += chunk.length;
     host.statistics.inputBytes += chunk.length;
-    this.#arrivedAt = performance.now();
+    this.#arrivals.latest = performance.now();
     this.#parser.push(chunk);
     if (!this.#control.isPaused) this.#parse();
     if (host.overfull) this.#parser.dropLongCommand();
@@ -373,9 +385,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   #parse(): void {
     if (this.#parsing) return;
     this.#parsing = true;
-    const arrivedAt = this.#arrivedAt;
-    const { scheduler } = this.#host;
-    let done = 0;
+    const { scheduler, statistics } = this.#host;
     let count = 0;
     try {
       while (!this.discardsInput) {
@@ -389,12 +399,14 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
         if (command === undefined) break;
         this.#control.recordCommand(before - this.#parser.bufferedBytes);
         count++;
+        const arrivedAt = this.#arrivals.of(this.inputBytes - this.#parser.bufferedBytes);
+        this.session.arrivedAt = arrivedAt;
         const isPlain = Array.isArray(command) && !this.#isCostlyExec(command);
         const isDone = isPlain
           ? this.#dispatch(command, arrivedAt)
           : this.#dispatchCostly(command, arrivedAt);
         if (isDone === undefined) continue;
-        if (isDone) done++;
+        if (isDone) statistics.recordReplies(arrivedAt, 1);
         scheduler.started(this.#flow, !isDone && !this.session.blocked && !this.session.closed);
       }
     } catch (error) {
@@ -406,9 +418,8 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     }
     this.#follow();
     if (count === 0) return;
-    this.#commandAt = arrivedAt;
-    this.#host.statistics.commands += count;
-    if (done > 0) this.#host.statistics.recordReplies(arrivedAt, done);
+    this.#commandAt = this.#arrivals.latest;
+    statistics.commands += count;
     if (this.#closing || this.#writer !== undefined || this.#held !== '') this.#markDirty();
   }
 
@@ -479,10 +490,10 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
       return;
     }
     this.#parsing = true;
-    const isDone = this.#startCostly(costly, this.#arrivedAt);
+    const isDone = this.#startCostly(costly, this.session.arrivedAt);
     this.session.inputEnded();
     this.#parsing = false;
-    if (isDone) this.#host.statistics.recordReplies(this.#arrivedAt, 1);
+    if (isDone) this.#host.statistics.recordReplies(this.session.arrivedAt, 1);
     this.progressed();
   }
 
@@ -506,7 +517,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     this.log('info', 'client-protocol-error', { error: error.message });
     const ticket = this.#replies.open();
     ticket.complete(new ErrorReply('ERR', error.message));
-    this.#replies.settle(ticket, this.#arrivedAt);
+    this.#replies.settle(ticket, this.#arrivals.latest);
     this.close('after-replies');
   }
 

@@ -9,6 +9,8 @@
 import { Histogram } from '../base/histogram.ts';
 
 const samplesMax = 1024;
+/** A command that waits this many milliseconds in its connection before it starts is delayed. */
+const delayedMsMin = 1000;
 
 export class ServerStatistics {
   connectionsReceived = 0;
@@ -28,6 +30,8 @@ export class ServerStatistics {
   saturatedMs = 0;
   /** Since when they have waited for most of each sampling interval; infinite if they did not in the last one. */
   saturatedSince: number = Number.POSITIVE_INFINITY;
+  /** Since when each sampling interval has had a delayed command; infinite if the last one had none. */
+  delayedSince: number = Number.POSITIVE_INFINITY;
   inputBytes = 0;
   outputBytes = 0;
   /** Microseconds. */
@@ -37,12 +41,20 @@ export class ServerStatistics {
   readonly #counts: Float64Array = new Float64Array(samplesMax);
   #sampleCount = 0;
   #saturationSampledAt = 0;
+  #hasDelayed = false;
+
+  /** Records how long a command has waited in its connection before it started. */
+  recordWait(milliseconds: number): void {
+    if (milliseconds >= delayedMsMin) this.#hasDelayed = true;
+  }
 
   /** Called about once a second with the new value of `saturatedMs`. */
   sampleSaturation(now: number, saturatedMs: number): void {
     const from = this.#saturationSampledAt;
     const isSaturated = saturatedMs - this.saturatedMs > (now - from) / 2;
     this.saturatedSince = isSaturated ? Math.min(this.saturatedSince, from) : Number.POSITIVE_INFINITY;
+    this.delayedSince = this.#hasDelayed ? Math.min(this.delayedSince, from) : Number.POSITIVE_INFINITY;
+    this.#hasDelayed = false;
     this.saturatedMs = saturatedMs;
     this.#saturationSampledAt = now;
   }

@@ -103,8 +103,11 @@ export class Statistics {
     return timed;
   }
 
-  /** Records a call's latency from start to reply, including the wait for a quorum. */
-  recordLatency(index: number, milliseconds: number): void {
+  /**
+   * Records a call's latency from start to reply, including the wait for a quorum.
+   * @param waitedMs its earlier wait in its connection. The status page includes that, and INFO does not, as in Redis
+   */
+  recordLatency(index: number, milliseconds: number, waitedMs = 0): void {
     let latencies = this.#latencies[index];
     if (latencies === undefined) {
       latencies = new Histogram();
@@ -112,7 +115,7 @@ export class Statistics {
     }
     latencies.record(milliseconds * 1000);
     this.#milliseconds[index]! += milliseconds;
-    this.activity?.recordLatency(index, milliseconds);
+    this.activity?.recordLatency(index, milliseconds + waitedMs);
   }
 
   /** Starts or extends activity tracking. It stops ten seconds after the last call, once no sample is open. */

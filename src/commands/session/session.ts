@@ -60,6 +60,8 @@ export interface SessionLink {
   readonly outputBytes: number;
   /** True while the node's client buffers are at their limit. Data commands must then be rejected. */
   readonly overfull: boolean;
+  /** Reports when a command that is not answered at once arrived and started, in monotonic milliseconds. */
+  recordWait?(arrivedAt: number, startedAt: number): void;
   /** Called when a command blocks, possibly forever. Omitted if there is no socket. */
   onBlocked?(): void;
   /** Counts a command that was rejected because of `overfull`. */
@@ -126,6 +128,8 @@ export class Session {
   readonly gate: ConnectionGate = new ConnectionGate();
   /** Monotonic time in milliseconds of the last command, set by the dispatcher; 0 before the first. */
   lastCommandAt = 0;
+  /** Monotonic time in milliseconds at which the command that is being dispatched arrived, set by the server; 0 without one. */
+  arrivedAt = 0;
   /** For example `get` or `client|list`. Empty before the first command. */
   lastCommand = '';
   commandCount = 0;

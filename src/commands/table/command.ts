@@ -279,6 +279,8 @@ export class Call implements Footprint {
   complete: Complete;
   /** The monotonic start time in milliseconds, or 0 if the call is not timed. */
   startedAt = 0;
+  /** See `Session.arrivedAt`. */
+  arrivedAt = 0;
   /** For the slow log: the monotonic time at which an untimed call began to wait for its reply. */
   waitingSince = 0;
   /** The client disabled the reply with CLIENT REPLY. */

@@ -60,6 +60,7 @@ export type ReasonCode =
   | 'client-buffers-full'
   | 'saturated'
   | 'wide-leader-saturated'
+  | 'pipeline-delayed'
   | 'redis-replica-refused'
   | 'backup-shrunk'
   | 'certificate-expires'

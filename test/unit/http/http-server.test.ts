@@ -254,6 +254,10 @@ test('a listener that refuses clients shows in status, health and metrics, and t
     assert.deepEqual(await observe(), [200, 0, ['saturated'], []]);
     setup.node.statusParts = { wideShare: 0.9 };
     assert.deepEqual(await observe(), [200, 0, ['wide-leader-saturated'], []]);
+    Object.assign(setup.statistics, { saturatedSince: undefined, delayedSince: performance.now() + 60_000 });
+    assert.deepEqual(await observe(), [200, 0, [], []]);
+    Object.assign(setup.statistics, { delayedSince: performance.now() - 10_000 });
+    assert.deepEqual(await observe(), [200, 0, ['pipeline-delayed'], []]);
   }));
 
 test("/members shows the node's view, with whole milliseconds", () =>

@@ -94,6 +94,43 @@ test('above the limit on buffered bytes, data commands are refused with a retrya
     { bufferedBytesMax: MiB },
   ));
 
+for (const [where, pendingCommandsMax] of [
+  ['its pipeline', 1024],
+  ['the input of a paused connection', 1],
+] as const) {
+  test(`a command's wait in ${where} counts towards its latency, and as a delay`, (t) =>
+    withServer(
+      undefined,
+      async ({ node, server: { statistics }, connect }) => {
+        let now = 10_000;
+        t.mock.method(performance, 'now', () => now);
+        t.mock.method(node, 'monotonic', () => now);
+        node.holdsReplies = true;
+        const client = await connect();
+        /** Sends two commands, of which the first takes some time. Later input must not hide the wait of the second. */
+        const isDelayedAfter = async (ms: number): Promise<boolean> => {
+          statistics.reset();
+          client.send(command('WATCH', 'n') + command('INCR', 'n'));
+          await until(() => node.held.length === 1, 'the first command has started');
+          now += ms;
+          const { inputBytes } = statistics;
+          client.send(command('PING'));
+          await until(() => statistics.inputBytes > inputBytes, 'more input has arrived');
+          for (const _ of ['WATCH', 'INCR']) {
+            await until(() => node.held.length === 1, 'a command has started');
+            node.release();
+          }
+          await until(() => statistics.latency.total === 3, 'the replies');
+          assert.equal(statistics.latency.sum, 2 * ms * 1000);
+          statistics.sampleSaturation(now, 0);
+          return Number.isFinite(statistics.delayedSince);
+        };
+        assert.deepEqual([await isDelayedAfter(999), await isDelayedAfter(1000)], [false, true]);
+      },
+      { pendingCommandsMax },
+    ));
+}
+
 test('CLIENT REPLY OFF suppresses replies until ON, and SKIP those of one command', () =>
   withServer(undefined, async ({ connect }) => {
     const client = await connect();
