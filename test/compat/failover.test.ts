@@ -30,9 +30,9 @@ const busyMs = { before: 200, after: 1000 } as const;
 /** Clients move between nodes, so three rounds may not give each of them both cases. */
 const roundsMax = 8;
 
-/** The errors with which Jedis and phpredis report a closed connection. */
+/** The errors with which the libraries report a closed connection. */
 const closedConnection =
-  /JedisConnectionException|read error on connection|error on read socket|Connection lost|went away/;
+  /JedisConnectionException|read error on connection|error on read socket|Connection lost|went away|EOF|connection close|Socket closed|ConnectionError|reading line|reset by peer|ECONNRESET|broken pipe/;
 
 const chosen = process.env.DURE_TEST_SETUPS?.split(',') ?? Object.keys(SETUPS);
 const missing = chosen.flatMap((name) => SETUPS[name]!.needs ?? []).filter((client) => !hasClient(client));
@@ -56,7 +56,6 @@ const allowedOutcomes: Readonly<Record<string, (outcome: Outcome, callers: numbe
   'no error': ({ errors, repeated }) => errors.length === 0 && repeated === 0,
   'closed connection': ({ errors, repeated }, callers) =>
     errors.length <= callers && errors.every((error) => closedConnection.test(error)) && repeated === 0,
-  resent: ({ errors }, callers) => errors.length <= callers,
   errors: ({ repeated }) => repeated === 0,
 };
 
@@ -77,12 +76,12 @@ function summaryOf({ errors, lost, repeated, pauseMs, late }: Outcome): string {
 }
 
 describe('the table of client setups', () => {
-  it('has every setup, and allows errors only where a node is lost without warning', () => {
+  it('has every setup, and allows more than a closed connection only where a node is lost without warning', () => {
     const rows = [...MANUAL.matchAll(/^\| \[([\w-]+)\]\(#/gm)].map(([, name]) => name);
     assert.deepEqual(rows, Object.keys(SETUPS));
     for (const name of Object.keys(SETUPS)) {
       assert.match(phraseOf(name, 'restart', true), /^(no error|closed connection)$/);
-      if (name !== 'go-redis-sentinel') assert.match(phraseOf(name, 'freeze', true), /^(resent|errors)$/);
+      if (name !== 'go-redis-sentinel') assert.match(phraseOf(name, 'freeze', true), /^errors$/);
     }
   });
 });

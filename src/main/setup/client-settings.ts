@@ -33,6 +33,7 @@ const redis = new Redis({
   connectTimeout: 1000,
   sentinelCommandTimeout: 1000,
   socketTimeout: 4000,
+  autoResendUnfulfilledCommands: false,
 });
 redis.on('error', console.error);`,
 
@@ -46,6 +47,7 @@ const redis = createSentinel({
   sentinelRootNodes: [${objects}],
   sentinelClientOptions: { ...login, pingInterval: 500, socket: { ...socket, socketTimeout: 1500 } },
   nodeClientOptions: { ...login, socket },
+  maxCommandRediscovers: 0,
 });
 redis.on('error', console.error);
 await redis.connect();`,
@@ -56,9 +58,8 @@ from redis.retry import Retry
 from redis.sentinel import Sentinel, SentinelManagedSSLConnection
 
 class Connection(SentinelManagedSSLConnection):
-    def send_packed_command(self, *args, **kwargs):
-        self.connect()  # asks a Sentinel; otherwise redis-py retries at the old address
-        super().send_packed_command(*args, **kwargs)
+    def connect(self):  # retries only the connecting, and no command
+        Retry(ConstantBackoff(0.5), 4).call_with_retry(super().connect, lambda *_: None)
 
 secure = dict(
     username=os.environ.get('DURE_USER', 'default'), password=os.environ['DURE_PASSWORD'],
@@ -70,7 +71,7 @@ sentinel = Sentinel(
 )
 redis = sentinel.master_for(
     '${clusterName}', connection_class=Connection, **secure,
-    socket_connect_timeout=1, socket_timeout=4, retry=Retry(ConstantBackoff(0.5), 4),
+    socket_connect_timeout=1, socket_timeout=4, retry=Retry(NoBackoff(), 0),
 )`,
   };
 }

@@ -69,7 +69,7 @@ export interface Ports {
   readonly proxy: number;
 }
 
-function withAddresses(code: string, { firstNode, proxy }: Ports): string {
+export function withAddresses(code: string, { firstNode, proxy }: Ports): string {
   const node = /dure(\d)(\W+(?:port\W+)?)6371( check port 8371)?/g;
   return code.replace(new RegExp(`${node.source}|\\b6379\\b`, 'g'), (_, number, separator, check) => {
     if (number === undefined) return String(proxy);
