@@ -42,8 +42,10 @@ export type AdmitCall = (call: Call, first: Call) => void;
 
 /** Lets a call wait for the rest of the buffered input if that may join its transaction, and returns true in that case. */
 export function holdForInput(call: Call): boolean {
-  const { hasMoreInput, replyMode, queued, subscriptions, held, pipeline } = call.session;
-  if (!hasMoreInput || replyMode !== 'on' || queued !== undefined) return false;
+  const { hasMoreInput, replyMode, queued, subscriptions, held, pipeline, tracking } = call.session;
+  // CLIENT REPLY SKIP and CLIENT CACHING apply to the next command that starts.
+  if (!hasMoreInput || replyMode !== 'on' || tracking?.isExcepted === true || queued !== undefined)
+    return false;
   // A subscriber's commands must start in order; see `src/commands/session/message-order.ts`.
   if (subscriptions !== undefined && subscriptions.size > 0) return false;
   if (pipeline.pending === 1 && mayLeadWide(call)) call.stage = 'combined';

@@ -608,6 +608,10 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
     this.#host.releaseWriter(writer);
   }
 
+  hasRoom(): boolean {
+    return this.#control.hasRoom();
+  }
+
   whenWritable(callback: () => void): void {
     if (this.session.closed) this.#costly?.suspend();
     else if (this.#control.hasRoom()) callback();

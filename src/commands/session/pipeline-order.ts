@@ -272,9 +272,10 @@ export class PipelineOrder {
 
   /**
    * Like `takeNext`, for a transaction on leaderless keys that begins with the running command `first`. It takes no command
-   * that waits for one outside the transaction.
+   * that waits for one outside the transaction, and none while messages wait, which its own could overtake.
    */
   takeCombinable(first: Footprint, joins: (next: Footprint) => boolean): Footprint[] {
+    if (this.#active.some(({ publishes }) => publishes)) return [];
     const at = this.#active.indexOf(first);
     const outside = this.#active.slice(0, at);
     const mayJoin = (next: Footprint): boolean =>
@@ -292,11 +293,12 @@ export class PipelineOrder {
 
   /**
    * Returns the queued commands that `joins` accepts in a row. It returns none if another command than `first` is running on
-   * keys, because a wide transaction could overtake that.
+   * keys or publishes, because a wide transaction could overtake that.
    */
   peekAfter(first: Footprint, joins: (next: Footprint) => boolean): Footprint[] {
     const found: Footprint[] = [];
-    if (this.#active.some((other) => other !== first && accessesData(other))) return found;
+    if (this.#active.some((other) => other !== first && (accessesData(other) || other.publishes)))
+      return found;
     for (let at = this.#queueAt; at < this.#queue.length; at++) {
       const next = this.#queue[at]!;
       next.classify();

@@ -42,6 +42,8 @@ export interface SessionLink {
   afterReplies(callback: () => void): void;
   /** Runs a callback once the client has read enough to make room for a large reply. One may wait at a time. */
   whenWritable?(callback: () => void): void;
+  /** Returns true if `whenWritable` would not wait. */
+  hasRoom?(): boolean;
   /** True if replies go to a socket, so that a long one need not be decoded. */
   readonly takesEncodedReplies?: boolean;
   /** A larger reply would close the connection. Omitted if there is no limit. */
@@ -135,7 +137,10 @@ export class Session {
   commandCount = 0;
   /** Set by `end` when the socket closes. Replies are then dropped, and blocked commands end. */
   closed = false;
-  readonly #order = new ConnectionOrder(() => this.pipeline.someReadsAgain());
+  readonly #order = new ConnectionOrder(
+    () => this.pipeline.someReadsAgain(),
+    () => this.closed || this.link.hasRoom?.() !== false,
+  );
   #requestOptions: RequestOptions = { order: this.#order };
   #withOrder: OptionVariant | undefined;
   /** The commands since MULTI, or undefined outside a transaction. */

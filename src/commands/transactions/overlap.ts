@@ -19,7 +19,8 @@ export function groupOfExec(exec: Call): number {
   for (const { index, keys } of queued.list) {
     const { takesPolicy, fullName } = exec.context.table.all[index]!;
     if (takesPolicy && keys.length > 0) all.push(...keys);
-    else if (!stateless.has(fullName)) return GROUP_NONE;
+    // Some keyspace events of later commands would wait for its messages, and others would not.
+    else if (!stateless.has(fullName) || exec.node.eventClasses !== 0) return GROUP_NONE;
   }
   if (all.length === 0 || !(isIndivisible(exec, all) || areInOneSlot(all))) return GROUP_NONE;
   const group = groupOfCall(exec, all);

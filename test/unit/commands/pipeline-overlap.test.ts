@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
 import { awaitReplies, CommandCluster, type PumpedClient } from '../../support/pumped-commands.ts';
 import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 
@@ -113,5 +114,92 @@ describe('a pipeline', () => {
     assert.deepEqual([subscriber.client.messages.length, client.held.length], [sent, 2]);
     for (const request of client.held) request();
     assert.equal(awaitReplies(cluster, answers)[1], ':1|');
+  });
+});
+
+describe('the messages of a pipeline keep their order', () => {
+  const second = "EVAL return(redis.call('PUBLISH','__keyspace@0__:k','second')) 1 a";
+  const first = 'PUBLISH __keyspace@0__:k first';
+  const sets = Array.from({ length: 30 }, (_, at) => `SET key${at} v`);
+  const publishingExec = ['MULTI', 'INCR n', 'PUBLISH other m', 'EXEC'];
+  for (const [name, options, events, lines, expected] of [
+    ['in a wide transaction', { nodes: 5 }, '', ['SET a 1', first, second, ...sets], 'first,second'],
+    ['in a leaderless transaction', { policy: 'PA/EL' }, '', ['INCR a', first, second], 'first,second'],
+    ['with keyspace events', {}, 'KA', ['SET k 1', ...publishingExec, 'DEL k', 'SET k 2'], 'set,del,set'],
+    [
+      'with the event of a miss',
+      { nodes: 1, replicas: 1 },
+      'KAm',
+      ['INCR n', first, 'GET k'],
+      'first,keymiss',
+    ],
+  ] as const)
+    it(name, () => {
+      const cluster = new CommandCluster(options).settled(200);
+      cluster
+        .node('n1')
+        .setMetadata(new Map([['notify-keyspace-events', Buffer.from(events)]]), assert.ifError);
+      cluster.advance(300);
+      cluster.client('n1').askAndWait('SUBSCRIBE other');
+      const subscriber = cluster.client('n1');
+      subscriber.askAndWait('SUBSCRIBE __keyspace@0__:k');
+      awaitReplies(cluster, cluster.client(cluster.ids.at(-1)!).sendChunk(lines));
+      cluster.advance(50);
+      assert.equal(subscriber.client.messages.map((message) => message.split('|').at(-2)).join(), expected);
+    });
+});
+
+for (const next of ['PUBLISH channel m', 'PING'])
+  it(`CLIENT CACHING applies to the next command, although ${next} follows in the same chunk`, () => {
+    const cluster = new CommandCluster({ nodes: 5 }).settled(200);
+    const client = cluster.client('n2');
+    client.askAndWait('HELLO 3', 'CLIENT TRACKING ON OPTIN');
+    cluster.advance(1500, 20);
+    awaitReplies(cluster, client.sendChunk(['CLIENT CACHING YES', 'GET k', next]));
+    // The start of tracking has invalidated all keys.
+    client.client.messages.length = 0;
+    cluster.client('n1').askAndWait('SET k new');
+    cluster.advance(500);
+    assert.deepEqual(client.client.messages, ['>2|$10|invalidate|*1|$1|k|']);
+  });
+
+describe('large replies behind a write', () => {
+  for (const read of [['GET k'], ['MULTI', 'GET k', 'EXEC']])
+    it(`to ${read.join('; ')} are not logged, wait for the client, and show no later write`, () => {
+      const { cluster, client } = start();
+      client.askAndWait(['SET', 'k', new Uint8Array(2 * LARGE_BYTES)]);
+      cluster.advance(100);
+      const { entries } = cluster.machine('n1').storage;
+      const storedBytes = (): number => entries.values().reduce((sum, { length }) => sum + length, 0);
+      const before = storedBytes();
+      let room = 2;
+      const answers = client.sendAll([
+        'SET n 1',
+        ...Array.from({ length: 10 }, () => read).flat(),
+        'APPEND k x',
+      ]);
+      const values = (): Uint8Array[] =>
+        answers.flatMap(({ reply }) => [reply].flat().filter((each) => each instanceof Uint8Array));
+      client.client.session.link.hasRoom = () => values().length < room;
+      // Together, these waits exceed the timeout of a request.
+      for (; room < 10; room += 2) {
+        cluster.advance(1500, 50);
+        assert.equal(values().length, room);
+      }
+      assert.ok(storedBytes() - before < LARGE_BYTES);
+      room = Infinity;
+      assert.equal(awaitReplies(cluster, answers.slice(-1))[0], `:${2 * LARGE_BYTES + 1}|`);
+      assert.deepEqual(
+        values().map(({ length }) => length),
+        Array(10).fill(2 * LARGE_BYTES),
+      );
+    });
+
+  it('share the commit up to the threshold', () => {
+    const { cluster, client, entries } = start();
+    client.askAndWait(['SET', 'k', new Uint8Array(LARGE_BYTES - 100)]);
+    const before = entries();
+    awaitReplies(cluster, client.sendAll(['INCR n', 'GET k', 'INCR n']));
+    assert.equal(entries() - before, 1);
   });
 });

@@ -174,6 +174,8 @@ export class Draft {
     const { receiptBytesMax = RECEIPT_BYTES_MAX } = this.environment.context.limits;
     const bytes = attempt.hasReceipt ? bytesOfReply(reply) : 0;
     if (mode !== 'immediate' && !this.receipts.hasRoomFor(job, bytes)) throw returnedFor('out-of-order');
+    // Every replica would store this receipt. The read needs none once the earlier writes of its connection are answered.
+    if (operation.isReadOnly && bytes > LARGE_BYTES && !attempt.isSmallOnly) throw returnedFor('large-reply');
     if (bytes <= receiptBytesMax) return;
     if (operation.isReadOnly) throw returnedFor('out-of-order');
     const message = `the reply would be ${bytes} bytes, and the limit for a command that may write is ${receiptBytesMax}; nothing was written; request less data at a time`;

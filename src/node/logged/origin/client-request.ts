@@ -10,7 +10,7 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts';
-import type { UpdateDone, UpdateReply } from '../../api/api.ts';
+import type { UpdateDone, UpdateReply, WriteProgress } from '../../api/api.ts';
 import type { ReadOptions } from '../../api/large-values.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
 import type { Operation } from '../../execution/operation.ts';
@@ -21,7 +21,7 @@ import type { Group } from '../layout.ts';
 import type { Result } from '../messages.ts';
 import type { QueuedRequest } from './connection-queue.ts';
 import { joinConnection, leaveConnection, recallSuccessors, rerouteInOrder } from './connection-queue.ts';
-import { admitLarge, largeBytesOf } from './flow-control.ts';
+import { admitLarge, largeBytesOf, passTurn, waitsForTurn } from './flow-control.ts';
 import { type Exit, KeyedRequest } from './keyed-request.ts';
 import { readLocally } from './local-reads.ts';
 import type { LogProgress } from './log-progress.ts';
@@ -114,7 +114,7 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
     const { previous, operation, options } = this;
     const { choice, outages, sharedReads } = this.#origin;
     const now = this.table.environment.context.now();
-    if (!this.isDue(now) || previous?.isInStream === false) return;
+    if (!this.isDue(now) || previous?.isInStream === false || waitsForTurn(this, now)) return;
     const group = choice.groupOf(this);
     const mode = this.#modeIn(group);
     // The origin reads the keys of a wide read-only transaction itself, which spares the wide leader the loans.
@@ -241,6 +241,9 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
       this.finish(undefined);
       return;
     }
+    const { order } = this.options;
+    if (reason === 'large-reply' && this.mode === 'logged' && order !== undefined)
+      order.serialCount = order.requests;
     this.#origin.choice.learn(this, this.#origin.choice.firstOwnerOf(this), reason);
     if (reason === 'wide') this.#hasFoundOtherSlot ||= this.#isScriptOnLoggedKeys();
     this.countReturn(reason);
@@ -279,6 +282,11 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
 
   override reroute(): void {
     rerouteInOrder(this);
+  }
+
+  override finish(error: CodedError | undefined, reply?: UpdateReply, progress?: WriteProgress): void {
+    if (error === undefined) passTurn(this);
+    super.finish(error, reply, progress);
   }
 
   protected override release(): void {

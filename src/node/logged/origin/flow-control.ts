@@ -1,4 +1,4 @@
-/** Makes a request wait in the phase `admitting`: for the node's budget for large values, or for a slow disk. */
+/** Makes a request wait: for its turn behind large replies, or in the phase `admitting` for their budget or a slow disk. */
 
 import type { RowKey } from '../../../rows/key.ts';
 import type { RequestOptions } from '../../api/api.ts';
@@ -12,6 +12,28 @@ import type { KeyedRequest } from './keyed-request.ts';
  * that size, which may be 96 MiB, so the read takes enough to use the budget up.
  */
 const returnedReadBytes = 16 * 1024 * 1024;
+
+/** How often a request checks whether its client has read the earlier replies, in milliseconds. */
+const roomPollMs = 10;
+
+/**
+ * Returns true if a request must wait because a leader has returned a read behind a write for its large reply. The other requests
+ * that the connection had made by then may have such replies too. So each waits for the one before, and until the client has room.
+ */
+export function waitsForTurn(request: QueuedRequest, now: number): boolean {
+  const { order } = request.options;
+  if (order === undefined || order.serialCount === 0) return false;
+  if (request.previous !== undefined) return true;
+  if (order.hasRoom()) return false;
+  request.resumeAt = now + roomPollMs;
+  request.table.watch(request);
+  return true;
+}
+
+/** Call it when a request has succeeded. The default timeouts of those that wait for their turns begin again. */
+export function passTurn({ options, next, lane: { node } }: QueuedRequest): void {
+  if ((options.order?.serialCount ?? 0) > 0) next?.prolong(node.now() + node.limits.requestTimeoutMs);
+}
 
 /** Returns the bytes that a request must take from the budget before it is sent, or 0. */
 export function largeBytesOf(request: KeyedRequest): number {
