@@ -214,6 +214,15 @@ class CollectionChecker {
     if (operation === 'expire') return !isKnown || op.result?.count !== 0;
     if (isKnown && op.returnOrder < added.invokeOrder) return false;
     if (this.#removedBy(op).includes(elementOf(added))) return true;
+    // A DEL removes what the head row knows of, although the part with an earlier element may still be on its way.
+    const isEarlier = added.returnOrder < op.invokeOrder;
+    if (
+      operation === 'clear' &&
+      isEarlier &&
+      this.#run.plan.parts !== undefined &&
+      !isLinearizablePlan(this.#run.plan)
+    )
+      return true;
     const before = isKnown ? op.result?.before : undefined;
     // `#checkLost` accounts for set and list pops of unknown outcome.
     if (isPop(op)) return this.#isNamed && (!isKnown || this.#mayHide(op.result!.popped, added));
