@@ -3,7 +3,8 @@
  *
  * - no request fails, takes more than two seconds, falls back or is split;
  * - from two seconds after a fault began, nine of ten requests are about as fast as they were before it. A member that adds
- *   little may be tolerated, and each of a request's round trips may then wait for it.
+ *   little may be tolerated, and each of a request's round trips may then wait for it. A node that joins later must find the
+ *   faulty member by itself, and gets two seconds too.
  *
  * While two members of three are faulty (`DoubleFault`), a request may fail or fall back, and both periods of two seconds begin only
  * afterwards. A request that fails even later is still reported.
@@ -91,14 +92,21 @@ function lostService(run: RunRecord, { onsets, isRestarting, doubleFault }: Live
 }
 
 function lastingDelay(
-  { plan, liveness }: RunRecord,
+  { plan, liveness, health }: RunRecord,
   onsets: readonly Onset[],
   served: readonly Served[],
 ): string[] {
   if (onsets.length === 0) return [];
   const before = served.filter(({ returnedAt }) => returnedAt < onsets[0]!.at);
   const since = Math.max(onsets.at(-1)!.at, liveness?.doubleFault?.until ?? 0);
-  const after = served.filter(({ invokedAt }) => invokedAt >= since + 1000 * PAUSE_MS_MAX);
+  const hasJoinedBy = (node: number, at: Micros): boolean => health.had(node, ['joining'], 0, at);
+  const meetsNewNode = ({ invokedAt, returnedAt }: Served): boolean =>
+    plan.clocks.some(
+      (_, node) => hasJoinedBy(node, returnedAt) && !hasJoinedBy(node, invokedAt - 1000 * PAUSE_MS_MAX),
+    );
+  const after = served.filter(
+    (request) => request.invokedAt >= since + 1000 * PAUSE_MS_MAX && !meetsNewNode(request),
+  );
   // A shrunk plan may have too few requests for a measurement.
   const normalMs = before.length < 10 ? roundTripsMax * raceWindowMsOf(plan) : p90Of(before);
   const addedMs = onsets.map(({ fault }) => addedMsOf(fault)).filter((ms) => ms <= toleratedMs);
