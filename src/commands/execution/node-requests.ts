@@ -16,6 +16,7 @@ import { CommandError, errorReply, replyOfError } from '../error-replies.ts';
 import { variantWith } from '../session/option-variants.ts';
 import { Call, type CallRunner, type Handler } from '../table/command.ts';
 import { noteLargeKey } from './large-keys.ts';
+import { type OutboxMessage, publishAll } from './outbox.ts';
 import { type WriteCondition, writeIf } from './write-if.ts';
 
 export const ERROR_WRONG_TYPE: ErrorReply = errorReply(
@@ -130,6 +131,16 @@ export function writeBody(call: Call, body: RowBody, options: RequestOptions = c
     call.reply(OK);
   });
   call.sent();
+}
+
+/** Like `publishAll`, behind the messages of the connection's earlier commands. So are those that `done` goes on to publish. */
+export function publishInTurn(call: Call, messages: readonly OutboxMessage[], done: () => void): void {
+  if (messages.length === 0 && !call.publishes) done();
+  else
+    call.session.pipeline.afterPublishers(
+      call,
+      call.guarded(() => publishAll(call.node, messages, done)),
+    );
 }
 
 /** Checks the pair limit before any write, so that the command is not partially applied. */

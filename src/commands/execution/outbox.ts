@@ -9,7 +9,6 @@ import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import type { KeysApi, NodeApi } from '../../node/api/api.ts';
 import type { TopicKind } from '../../node/api/pubsub.ts';
 import type { RespValue } from '../../resp/value.ts';
-import { type Call } from '../table/command.ts';
 
 /** The kind of a keyspace event. `channel` holds the event name, and `message` the key. */
 export const KEY_EVENT = 99;
@@ -52,14 +51,4 @@ export function publishAll(node: NodeApi, messages: readonly OutboxMessage[], do
     }
   }
   published();
-}
-
-/** Like `publishAll`, behind the messages of the connection's earlier commands. So are those that `done` goes on to publish. */
-export function publishInTurn(call: Call, messages: readonly OutboxMessage[], done: () => void): void {
-  if (messages.length === 0 && !call.publishes) done();
-  else
-    call.session.pipeline.afterPublishers(
-      call,
-      call.guarded(() => publishAll(call.node, messages, done)),
-    );
 }

@@ -14,8 +14,8 @@ import { databasePrefix } from '../../ring/databases.ts';
 import { permissionErrorInTransaction } from '../acl/authorization.ts';
 import { replyOfError } from '../error-replies.ts';
 import { joinBarrierOfAll, repliesBehindBarrier } from '../execution/barrier-reads.ts';
-import { gather } from '../execution/node-requests.ts';
-import { decodeOutboxMessage, publishInTurn } from '../execution/outbox.ts';
+import { gather, publishInTurn } from '../execution/node-requests.ts';
+import { decodeOutboxMessage } from '../execution/outbox.ts';
 import {
   areInOneSlot,
   isTooLarge,

@@ -146,7 +146,7 @@ describe('Lettuce', () => {
   });
 
   for (const [fault, inject] of Object.entries({
-    silent: (cluster: SentinelCluster, id: string) => void freeze(cluster, id),
+    silent: (cluster: SentinelCluster, id: string): void => void freeze(cluster, id),
     killed: (cluster: SentinelCluster, id: string) => cluster.kill(id),
   })) {
     it(`is notified of a ${fault} master, and finds the new one five seconds later`, () => {
