@@ -41,7 +41,8 @@ const locks: Mix = async ({ call, transact }) => {
   await transact(
     ['DECR', `stock:${item}`],
     ['ZINCRBY', 'sold', '1', item],
-    ['XADD', 'orders', 'MAXLEN', '~', '5000', '*', 'item', item],
+    // Kvrocks has no approximate trimming.
+    ['XADD', 'orders', 'MAXLEN', '5000', '*', 'item', item],
   );
   await call('EVAL', release, '1', `lock:${item}`, token);
 };
