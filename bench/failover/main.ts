@@ -31,7 +31,7 @@ Redis or Valkey is the redis-server on the PATH.
       link      the link to one other machine drops all packets (needs Linux and root)
       restart   kill, and then a run in which the server starts again
   --systems dure,redis
-  --durability interval  of both systems: an fsync every second; or always, which is Dure's default
+  --durability always    of both systems: an fsync for each write; or interval, one every second
   --rounds 1             each takes about four minutes with the default rows
   --rate 500             requests per second
   --seconds 10           of each run; twice that for the restart, and with a fault at least --down-after-ms + 7 s
@@ -47,7 +47,7 @@ Redis or Valkey is the redis-server on the PATH.
 const flags = readFlags(usage, {
   rows: { type: 'string', default: 'none,kill,freeze,disk,starve,link' },
   systems: { type: 'string', default: 'dure,redis' },
-  durability: { type: 'string', default: 'interval' },
+  durability: { type: 'string', default: 'always' },
   rounds: { type: 'string', default: '1' },
   rate: { type: 'string', default: '500' },
   seconds: { type: 'string', default: '10' },
@@ -117,8 +117,7 @@ async function measure(
   await sleep(faultAfterMs);
   const leader = await system.leader();
   const end = await fault.begin({ ...leader, testbed });
-  // Writes are read back during the fault. A thawed server still runs the requests that wait in its sockets, although
-  // ioredis has resent them elsewhere, and such a duplicate would look like the loss of a later write.
+  // Writes are read back during the fault, before the faulty server can bring back one that the others lack.
   await record(fault.title, await running, faultSeconds, fault.sparesClients ? undefined : leader.machine);
   await end?.();
   if (row !== 'restart') return;

@@ -43,6 +43,8 @@ function connect(
     ...options,
     commandTimeout: timeoutMs,
     socketTimeout: timeoutMs,
+    // A stalled server may still run the first copy of a resent write, which would undo a later one.
+    autoResendUnfulfilledCommands: false,
     retryStrategy: () => reconnectMs,
   });
   // Failures are counted by request.
@@ -75,7 +77,7 @@ export async function startDure(
   const isReady = async ({ host }: Target, at: number): Promise<boolean> =>
     (await fetch(`http://${host}:${httpPorts[at]}/health/ready`)).ok;
   return {
-    label: `Dure, ${durability}`,
+    label: durability === 'always' ? 'Dure' : `Dure, ${durability}`,
     connections: clients,
     waitReplicas: 0,
     machineOf: (connection) => connection % 3,
