@@ -29,9 +29,17 @@ const strict: Readonly<Record<string, string>> = {
 const weak: Readonly<Record<string, string>> = { 'r1w1:': 'R=1 W=1 STRICT', 'pael:': 'PA/EL' };
 const keysOfPrefix = 4;
 const workers = 8;
+const successesBetweenFaults = 250;
 
 /** Injects a sequence of faults into nodes and links. */
-async function injectFaults(cluster: NemesisCluster): Promise<void> {
+async function injectFaults(cluster: NemesisCluster, { history }: RegisterLoad): Promise<void> {
+  const successes = (): number => history.filter(({ outcome }) => outcome === 'ok').length;
+  /** A slow machine takes longer between two faults, so that its history is as long. */
+  const withoutFault = async (ms: number): Promise<void> => {
+    const wanted = successes() + successesBetweenFaults;
+    await delay(ms);
+    await until(() => successes() >= wanted, 'requests succeed between the faults', 60_000);
+  };
   const [n1, n2, n3] = cluster.nodes as [NemesisNode, NemesisNode, NemesisNode];
   const cut = (mode: 'reset' | 'silent', ...links: [NemesisNode, NemesisNode][]): void => {
     for (const [a, b] of links) {
@@ -44,17 +52,17 @@ async function injectFaults(cluster: NemesisCluster): Promise<void> {
     await delay(ms);
     await cluster.startNode(node);
   };
-  await delay(1000);
+  await withoutFault(1000);
   await killAndRestart(n1, 1500);
-  await delay(1000);
+  await withoutFault(1000);
   cut('reset', [n2, n1], [n2, n3]);
   await delay(2500);
   await cluster.healAll();
-  await delay(1000);
+  await withoutFault(1000);
   cluster.freeze(n3);
   await delay(2500);
   cluster.thaw(n3);
-  await delay(500);
+  await withoutFault(500);
   cut('silent', [n1, n2], [n1, n3]);
   await delay(2500);
   await cluster.healAll();
@@ -68,7 +76,7 @@ async function injectFaults(cluster: NemesisCluster): Promise<void> {
   await delay(1000);
   await cluster.healAll();
   await cluster.linked(15_000);
-  await delay(1500);
+  await withoutFault(1500);
 }
 
 describe('registers on real processes', () => {
@@ -91,7 +99,7 @@ describe('registers on real processes', () => {
     const keys = policies.flatMap(({ prefix }) => Array.from({ length: keysOfPrefix }, (_, i) => prefix + i));
     const load = new RegisterLoad(7, clients, keys);
     load.begin(workers);
-    await injectFaults(cluster);
+    await injectFaults(cluster, load);
     await load.end();
     assert.deepEqual(cluster.crashes, []);
 
