@@ -80,7 +80,14 @@ describe('the time limit', () => {
   });
 
   it('is longer in a plan with large requests', () => {
-    assert.equal(limitOf({ largeValues: {} }), 2570);
+    assert.equal(limitOf({ parts: {} }), 2570);
+    assert.equal(limitOf({ hasPipelines: true }), 2570);
+  });
+
+  it('includes the wait for the budget only in a plan with large values', () => {
+    assert.equal(limitOf({ largeValues: {} }), 12_570);
+    assert.equal(limitOf({ knobs: { 'node/api/large-values.ts LARGE_BYTES': 64 } }), 12_570);
+    assert.equal(limitOf({ knobs: {} }), 2570);
   });
 
   it('includes the failure detector only for a request that may fall back, at a node without a majority', () => {
