@@ -2,7 +2,13 @@
 
 import { assert } from '../../../base/assert.ts';
 import { type ByteString, byteString } from '../../../base/bytes.ts';
-import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, isTombstone, KIND_STRING } from '../../../rows/row.ts';
+import {
+  BODY_DELETE_UNSEEN,
+  BODY_TOMBSTONE,
+  isTombstone,
+  KIND_STRING,
+  rowExpireAt,
+} from '../../../rows/row.ts';
 import type { TransactionFunction } from '../../api/api.ts';
 import { TransactionView } from './transaction-view.ts';
 
@@ -43,11 +49,13 @@ export const EVICT_KEY: TransactionFunction = {
 
 /**
  * Records the expiry of a key in the change feed, because a Redis replica deletes nothing by itself. The key gets a tombstone, or a
- * leader with a slower clock could find it alive after that record. If the sweep has already replaced its row, only the record is left to make.
+ * leader with a slower clock could find it alive after that record, and a later snapshot could hold it. The sweep's tombstone does not
+ * suffice, since it is local and loses a merge with the expired row. A row that is gone is behind the horizon, so it needs only the record.
  */
 function deleteForFeed(view: TransactionView, key: ByteString): number {
   const row = view.rowOf(key);
-  if (row === undefined || isTombstone(row)) view.effects?.put(key, undefined, BODY_TOMBSTONE);
+  if (row === undefined) view.effects?.put(key, undefined, BODY_TOMBSTONE);
+  else if (isTombstone(row)) view.put(key, { ...BODY_TOMBSTONE, expireAt: rowExpireAt(row) }, false);
   else view.put(key, BODY_DELETE_UNSEEN, false);
   return 1;
 }

@@ -20,7 +20,7 @@ import { policyFor } from '../../../../src/policy/policy.ts';
 import { compareFeedPositions, type FeedPosition } from '../../../../src/rows/feed-position.ts';
 import { type FeedRecord, isFeedRowKey } from '../../../../src/rows/feed-rows.ts';
 import { isRowKey, rowKeyOf } from '../../../../src/rows/key.ts';
-import { isRowIntact, rowValue } from '../../../../src/rows/row.ts';
+import { isRowIntact, rowValue, tombstoneOf } from '../../../../src/rows/row.ts';
 import { setPolicy } from '../../../support/cluster-state.ts';
 import { type PumpedOptions, pumpedMember } from '../../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../../support/pumped-commands.ts';
@@ -68,6 +68,23 @@ class Fixture {
       records.push(...page.records);
     }
     assert.fail('the feed has an end');
+  }
+
+  snapshot(after: FeedPosition): SnapshotReader {
+    const call = this.cluster.call<SnapshotDone>('snapshot');
+    this.cluster.node('n1').readSnapshot(call.done, after);
+    return this.cluster.answered(call).value as SnapshotReader;
+  }
+
+  keysOf(reader: SnapshotReader): string[] {
+    const keys: string[] = [];
+    for (let page: readonly { key: string }[] | undefined = []; page !== undefined;) {
+      keys.push(...page.map(({ key }) => key));
+      const call = this.cluster.call<Parameters<SnapshotReader['next']>[0]>('page');
+      reader.next(call.done);
+      page = this.cluster.answered(call).value as typeof page;
+    }
+    return keys.sort();
   }
 
   /** Runs commands one after another, and returns their records. */
@@ -376,20 +393,27 @@ describe('a reader', () => {
     feed.run('SET a 1');
     const { cursor } = feed.page({ after: 'latest' });
     feed.client.askAndWait('SET b 2');
-    const opening = feed.cluster.call<SnapshotDone>('snapshot');
-    feed.cluster.node('n1').readSnapshot(opening.done, cursor);
-    const reader = feed.cluster.answered(opening).value as SnapshotReader;
+    const reader = feed.snapshot(cursor);
     feed.client.askAndWait('SET c 3');
-    const keys: string[] = [];
-    for (let page: readonly { key: string }[] | undefined = []; page !== undefined;) {
-      keys.push(...page.map(({ key }) => key));
-      const call = feed.cluster.call<Parameters<SnapshotReader['next']>[0]>('page');
-      reader.next(call.done);
-      page = feed.cluster.answered(call).value as typeof page;
-    }
+    const keys = feed.keysOf(reader);
     const filter = new SnapshotFilter(reader.changes!);
     const lacked = feed.page({ after: cursor }).records.filter(({ position }) => filter.lacks(position));
-    assert.deepEqual([keys.sort(), lacked.map(textOf), filter.isConfirmed], [['a', 'b'], ['SET c 3'], true]);
+    assert.deepEqual([keys, lacked.map(textOf), filter.isConfirmed], [['a', 'b'], ['SET c 3'], true]);
+    reader.close();
+  });
+
+  it('follows a snapshot without a key whose expiry it has recorded, although only the leader had swept that key', () => {
+    const feed = new Fixture();
+    const { cluster } = feed;
+    feed.run('SET k 1 PX 5000');
+    cluster.advance(500, 20);
+    const leader = leaderOf(cluster, 'k')!;
+    const rowKey = rowKeyOf('k');
+    cluster.machine(leader).storage.entries.set(rowKey, tombstoneOf(rowKey, cluster.stored(leader, 'k')!));
+    cluster.advance(6000, 20);
+    assert.deepEqual(feed.run(), ['DEL k']);
+    const reader = feed.snapshot(feed.page({ after: 'latest' }).cursor);
+    assert.deepEqual(feed.keysOf(reader), []);
     reader.close();
   });
 });
