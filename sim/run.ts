@@ -854,8 +854,8 @@ class Run {
             return;
           }
           for (const entry of result.entries) seen.add(entry.key);
-          // A witness reads each page from another site.
-          deadline += (this.#plan.sites?.roundTripMs ?? 0) * 2 * 1000;
+          // Each page is a request with its own time limit, as long as the scan advances.
+          if (result.cursor > cursor) deadline = this.#schedule.now + finalTimeoutMsOf(this.#plan) * 1000;
           if (result.cursor === 0) complete = true;
           else this.#schedule.after(0, () => page(result.cursor));
         }),
