@@ -3,7 +3,7 @@
  * paused. A node cannot know how long bytes have waited in the socket before that.
  */
 
-/** Beyond this number, a chunk counts as having arrived with the next one. */
+/** Beyond this number, a chunk counts as having arrived with a later one. */
 const chunksMax = 64;
 
 export class Arrivals {

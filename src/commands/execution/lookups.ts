@@ -1,4 +1,7 @@
-/** Counts the hits and misses of reads that have run in a transaction, which keeps no statistics. */
+/**
+ * Replies to reads that have run in a transaction, which keeps no statistics. It counts hits and misses only where the reply shows
+ * them, and tells the pipeline of a large reply.
+ */
 
 import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';

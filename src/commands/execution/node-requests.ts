@@ -1,6 +1,6 @@
 /**
- * The node requests that most handlers share: read, write or update a key, or scatter requests over many keys
- * and gather the results.
+ * The node requests that most handlers share: read, write or update a key, publish messages, or scatter requests over many
+ * keys and gather the results.
  */
 
 import type { ByteString } from '../../base/bytes.ts';

@@ -3,7 +3,8 @@
  *
  * The commands that access data go to their leader as one transaction (`src/commands/transaction-functions.ts`), unless
  * `division.ts` divides them. The others run last, on this node. A short transaction that only reads keys of one group waits for a
- * read barrier instead, like a single read (`src/commands/execution/barrier-reads.ts`).
+ * read barrier instead, like a single read (`src/commands/execution/barrier-reads.ts`), unless it overlaps with other commands of its
+ * pipeline (`overlap.ts`).
  */
 
 import type { ByteString } from '../../base/bytes.ts';

@@ -1,6 +1,7 @@
 /**
  * Sends commands that read and write, such as INCR, to the node that runs them. Each travels as a transaction, like the
- * commands of an EXEC, and its handler runs there (`src/commands/transaction-functions.ts`).
+ * commands of an EXEC, and its handler runs there (`src/commands/transaction-functions.ts`). So does a read that follows a write
+ * of its pipeline.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
