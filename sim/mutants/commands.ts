@@ -44,7 +44,7 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
   mutant(
     'groups-overtake',
     'a command starts while an earlier one of its connection runs in another group',
-    'src/commands/session/pipeline-order.ts',
+    'src/commands/session/order-rules.ts',
     '(later.keepsOrder || earlier.keepsOrder)',
     'false',
   ),

@@ -27,6 +27,8 @@ import type { Workload } from './workload.ts';
 const clients = 4;
 /** A client with more unanswered commands skips a round. */
 const unansweredMax = 8;
+/** A client reads its replies for so long, and then pauses as long. That holds up only the requests behind a large reply. */
+const readingUs = 23_000;
 /** Every command of a pipeline may wait for its own deadline. */
 const settleMsMax = 120_000;
 
@@ -182,8 +184,9 @@ export class Pipelines {
         return { commands: [words], done };
       });
     });
+    const hasRoom = (): boolean => schedule.now % (2 * readingUs) < readingUs;
     cluster.input(machine, (node) => {
-      connection.session ??= openSession(commandLayerOf(node), { timeoutMs });
+      connection.session ??= openSession(commandLayerOf(node), { timeoutMs, hasRoom });
       sendOnSession(node, connection.session, exchanges);
     });
   }

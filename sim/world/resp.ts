@@ -126,6 +126,8 @@ export interface ConnectionOptions {
   readonly address?: string;
   /** Receives published messages, encoded. */
   readonly push?: (message: Uint8Array) => void;
+  /** Returns false while the client has not read its earlier replies. */
+  readonly hasRoom?: () => boolean;
 }
 
 /** Commands that belong together, such as MULTI … EXEC. */
@@ -167,13 +169,13 @@ export function sendOnSession(node: NodeApi, session: Session, exchanges: readon
 
 export function openSession(
   layer: Pick<CommandLayer, 'Session'> = { Session },
-  { timeoutMs, address = '', push = () => {} }: ConnectionOptions = {},
+  { timeoutMs, address = '', push = () => {}, hasRoom = () => true }: ConnectionOptions = {},
 ): Session {
   const session = new layer.Session(
     { id: 1, address, localAddress: '', createdAt: 0, authenticated: true },
     {
       ...{ push, close: () => {}, afterReplies: (act) => act(), countRejected: () => {}, overfull: false },
-      ...{ inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0 },
+      ...{ inputBytesQueued: 0, outputBytesQueued: 0, inputBytes: 0, outputBytes: 0, hasRoom },
     },
   );
   if (timeoutMs !== undefined) session.requestOptions = { timeoutMs };

@@ -101,7 +101,6 @@ export function readVersionsAsJson(
       done(error, read);
       return;
     }
-    options.order?.onSecondRequest();
     const { barrier: _, ...unshared } = options;
     data.readCollection(key, isAtOnce ? options : unshared, (failure, collection) => {
       if (failure !== undefined) done(failure, undefined);

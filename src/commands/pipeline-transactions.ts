@@ -2,7 +2,7 @@
  * Combines consecutive commands of a pipeline into one transaction, where each would otherwise wait a round trip for the one before.
  * Each command succeeds or fails alone, as in EXEC. There are two such cases:
  *
- * - Commands on logged keys of several groups, which `session/pipeline-order.ts` keeps in order.
+ * - Commands on logged keys of several groups, which `session/order-rules.ts` keeps in order.
  * - Updates of leaderless keys in one slot, and scripts on such keys over several slots.
  */
 
@@ -13,12 +13,11 @@ import { slotOf } from '../ring/slots.ts';
 import { isPermitted } from './acl/authorization.ts';
 import { isAwaited } from './blocking/awaited-keys.ts';
 import { mayNeedSteps } from './dump/restore-steps.ts';
-import { hasLargeKey, noteLargeKey } from './execution/large-keys.ts';
-import { replyCounted } from './execution/lookups.ts';
+import { hasLargeKey, noteLargeKey, replyNotingSize } from './execution/large-keys.ts';
 import { areInOneSlot, maySpanSlots } from './execution/transaction-scope.ts';
 import { mayShareTransaction, VALUE_FAMILIES } from './multi-key.ts';
 import { admitCombinedId } from './once/commands.ts';
-import { type Footprint, GROUP_NONE, GROUP_WIDE } from './session/pipeline-order.ts';
+import { type Footprint, GROUP_NONE, GROUP_WIDE } from './session/order-rules.ts';
 import { TRANSACTION_BYTES_MAX } from './session/queued-commands.ts';
 import { Call } from './table/command.ts';
 import { executeAsTransaction, sendTransaction, trackExpiry } from './transactions/send.ts';
@@ -112,7 +111,7 @@ function executeWide(calls: readonly Call[]): void {
     if (error !== undefined) noteForeignCollection(calls, error);
     const repeated = new Set(error === undefined ? [] : calls.filter((call) => mayRunAgain(call, error)));
     if (repeated.size > 0) calls[0]!.session.pipeline.restart(repeated);
-    for (const [at, call] of calls.entries()) if (!repeated.has(call)) replyCounted(call, replies[at]!);
+    for (const [at, call] of calls.entries()) if (!repeated.has(call)) replyNotingSize(call, replies[at]!);
   });
 }
 

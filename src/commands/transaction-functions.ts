@@ -94,7 +94,7 @@ const commandTransactions: ReadonlyMap<string, TransactionFunction> = new Map([
 
 const table = new CommandTable(COMMANDS, HANDLERS, new Map());
 
-/** The statistics of commands in transactions are not reported. */
+/** A transaction reports only its lookups, and only once it is complete. */
 const unreportedStatistics = new Statistics(table.all.length);
 
 function contextOf(scripts: ScriptsContext): TransactionContext {
@@ -275,15 +275,17 @@ class SingleKeyCommand implements PreparedTransaction {
       longReplies: 'unchanged',
     } as const;
     const reply = perform(execution, this.#command, args, this.keys);
-    return isSteps(reply) ? packedAfter(reply) : packReplies([reply], repliesBytesMax);
+    if (isSteps(reply)) return this.#packedAfter(reply, data);
+    data.reportLookups(context.scripts.server?.statistics);
+    return packReplies([reply], repliesBytesMax);
   }
-}
 
-function* packedAfter(steps: Steps<RespValue>): Steps<UpdateReply> {
-  const reply = yield* steps;
-  const replies = new ReplyList(repliesBytesMax);
-  replies.add(reply);
-  return replies.end();
+  *#packedAfter(steps: Steps<RespValue>, data: TransactionKeys): Steps<UpdateReply> {
+    const replies = new ReplyList(repliesBytesMax);
+    replies.add(yield* steps);
+    data.reportLookups(this.#context.scripts.server?.statistics);
+    return replies.end();
+  }
 }
 
 /** One command of a `CommandSequence`. */
@@ -384,6 +386,7 @@ class CommandSequence implements PreparedTransaction {
       replies.add(isSteps(reply) ? yield* reply : reply);
       if (at % STEP_ITEMS === STEP_ITEMS - 1) yield;
     }
+    data.reportLookups(this.#scripts.server?.statistics);
     for (const published of outbox) replies.addDecoded(encodeOutboxMessage(published));
     return replies.end();
   }
@@ -466,8 +469,10 @@ function scriptTransaction(
         const events: OutboxMessage[] = [];
         const data = new TransactionKeys(view, commandTransactions, run.eventClasses, events, inputs);
         data.checkScriptKeys = checkKeys;
-        const encode = ({ reply, published }: ScriptResult): Uint8Array =>
-          encodeScriptResult({ reply, published: [...events, ...published] });
+        const encode = ({ reply, published }: ScriptResult): Uint8Array => {
+          data.reportLookups(scripts.server?.statistics);
+          return encodeScriptResult({ reply, published: [...events, ...published] });
+        };
         const result = scripts.run(data, run, view.isLong);
         return isSteps(result) ? thenInSteps(result, encode) : encode(result);
       },

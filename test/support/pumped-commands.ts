@@ -93,13 +93,26 @@ export class PumpedClient {
 
 /** A cluster whose nodes have the update functions of the Redis commands, unless the options name others. */
 export class CommandCluster extends PumpedCluster {
+  readonly #clients: PumpedClient[] = [];
+
   constructor(options: PumpedOptions = {}) {
     super({ updates: OPERATIONS, ...options });
   }
 
   /** Connects a new client to a node. */
   client(id: string): PumpedClient {
-    return new PumpedClient(this, id);
+    this.#clients.push(new PumpedClient(this, id));
+    return this.#clients.at(-1)!;
+  }
+
+  /** Returns the sums of `keyspace_hits` and `keyspace_misses` in the cluster. Each client has statistics of its own. */
+  lookups(): { hits: number; misses: number } {
+    const sum = (name: string): number =>
+      this.#clients.reduce(
+        (total, each) => total + Number(RegExp(`${name}:(\\d+)`).exec(each.askAndWait('INFO stats'))![1]),
+        0,
+      );
+    return { hits: sum('keyspace_hits'), misses: sum('keyspace_misses') };
   }
 
   /** Connects a new client to each node. */

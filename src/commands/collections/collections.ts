@@ -13,6 +13,7 @@ import { EncodedValues } from '../../rows/encoded-values.ts';
 import { collectionOf, type Values } from '../../rows/values.ts';
 import { refuse } from '../arguments.ts';
 import { CommandError, crossSlotError, errorReply } from '../error-replies.ts';
+import { countLookup } from '../execution/lookups.ts';
 import { ERROR_WRONG_TYPE, gather, type KeyRequest } from '../execution/node-requests.ts';
 import {
   areInOneSlot,
@@ -21,7 +22,7 @@ import {
   maySpanSlots,
 } from '../execution/transaction-scope.ts';
 import type { Call, Handler } from '../table/command.ts';
-import { executeAsTransaction, executeUpdate, sendIfBehindWrite } from '../transactions/send.ts';
+import { executeAsTransaction, executeUpdate } from '../transactions/send.ts';
 import { type CollectionBefore, emitCollectionEvents } from './collection-events.ts';
 import { replyAfterSteps, replyWithoutPause } from './long-commands.ts';
 
@@ -114,7 +115,6 @@ export const WITH_OWN_ORDER: ReadingOptions = {
 export function readingAny(run: CollectionRun, options: ReadingOptions = {}): Handler {
   return (call) => {
     const { data, keys } = call;
-    if (sendIfBehindWrite(call)) return;
     if (keys.length === 1 && data.readValues !== undefined) {
       data.readValues(call.key, call.requestOptions, (error, values) => {
         if (call.replied) return;
@@ -131,7 +131,7 @@ export function readingAny(run: CollectionRun, options: ReadingOptions = {}): Ha
           executeAsTransaction([call]);
           return;
         }
-        for (const [at, { kind }] of collections.entries()) countLookup(call, keys[at]!, kind);
+        for (const [at, { kind }] of collections.entries()) recordLookup(call, keys[at]!, kind);
         runAndReply(call, collections, run);
       });
     }
@@ -145,19 +145,19 @@ function replyWithValues(call: Call, values: Values, run: CollectionRun, options
     const reply = mayRun ? replyWithoutPause(() => run(call, values)) : undefined;
     if (reply === undefined) executeAsTransaction([call]);
     else {
-      call.context.statistics.countLookup(true);
+      countLookup(call, true);
       call.reply(reply);
     }
     return;
   }
-  countLookup(call, call.key, values.kind);
+  recordLookup(call, call.key, values.kind);
   if (runInPlace !== undefined && values instanceof EncodedValues) call.reply(runInPlace(call, values));
   else runAndReply(call, [collectionOf(values)], run);
 }
 
-function countLookup({ context: { statistics }, data }: Call, key: ByteString, kind: number): void {
-  statistics.countLookup(kind !== 0);
-  if (kind === 0) data.notifyKeyspaceEvent(key, 'keymiss');
+function recordLookup(call: Call, key: ByteString, kind: number): void {
+  countLookup(call, kind !== 0);
+  if (kind === 0) call.data.notifyKeyspaceEvent(key, 'keymiss');
 }
 
 /**

@@ -26,6 +26,7 @@ import {
 } from '../arguments.ts';
 import { readVersionsAsJson } from '../collection-json.ts';
 import { errorReply } from '../error-replies.ts';
+import { countLookup } from '../execution/lookups.ts';
 import { writeBody } from '../execution/node-requests.ts';
 import { withSpan } from '../execution/transaction-scope.ts';
 import { kindName } from '../keys/type-names.ts';
@@ -61,14 +62,13 @@ function partsOf(versions: readonly RowBody[], path: Pointer): readonly (Uint8Ar
 }
 
 function getVersions(call: Call): void {
-  const { statistics } = call.context;
   const path = pathOf(call);
   readVersionsAsJson(call.data, call.key, call.requestOptions, (error, read) => {
     if (read === undefined) {
       call.fail(error!);
       return;
     }
-    statistics.countLookup(read.versions.length > 0);
+    countLookup(call, read.versions.length > 0);
     const values =
       path === undefined ? read.versions.map(({ value }) => value) : partsOf(read.versions, path);
     // DURE.SET would turn a document into a string, so a caller that writes the value back must know of one.

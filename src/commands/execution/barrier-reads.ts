@@ -58,11 +58,11 @@ export function repliesBehindBarrier(
 ): readonly RespValue[] | CodedError | undefined {
   const { node, table, statistics, scripts } = call.context;
   const { database, protocol } = call.session;
-  const { keyspaceHits, keyspaceMisses } = statistics;
   const context = new TransactionContext(table, statistics, scripts);
   const replies: RespValue[] = [];
+  let data: TransactionKeys | undefined;
   const run = (view: KeysView): Steps<null> => {
-    const data = new TransactionKeys(view, noTransactions, 0, context.outbox, new FixedInputs(scripts));
+    data = new TransactionKeys(view, noTransactions, 0, context.outbox, new FixedInputs(scripts));
     return performAll(
       { context, data, database, protocol, account: OWNER, longReplies: 'unchanged' },
       reads,
@@ -72,10 +72,10 @@ export function repliesBehindBarrier(
   const isUntouched = !reads.some(({ command }) => isAccess(command, options));
   const own = isUntouched === (options.isUntouched === true) ? options : { ...options, isUntouched };
   const result = node.runBehindBarrier(routingKeyOf(call, reads), run, own);
-  if (result === null && replies.length === reads.length) return replies;
-  statistics.keyspaceHits = keyspaceHits;
-  statistics.keyspaceMisses = keyspaceMisses;
-  return result instanceof CodedError ? result : undefined;
+  if (result !== null || replies.length < reads.length)
+    return result instanceof CodedError ? result : undefined;
+  data?.reportLookups(statistics);
+  return replies;
 }
 
 /** Returns true if a command counts as a use of its keys for eviction. EXISTS, TYPE and TTL never do, and TOUCH always does. */

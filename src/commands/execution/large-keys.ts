@@ -4,6 +4,9 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts';
+import { LARGE_BYTES } from '../../node/api/large-values.ts';
+import { type RespValue } from '../../resp/value.ts';
+import { replyBytes } from '../monitoring/call-size.ts';
 import type { Call, CommandContext } from '../table/command.ts';
 
 const largeKeys: WeakMap<CommandContext, Set<ByteString>> = new WeakMap();
@@ -14,6 +17,13 @@ export function noteLargeKey({ context }: Call, key: ByteString): void {
   const known = largeKeys.get(context) ?? new Set();
   largeKeys.set(context, known.add(key));
   if (known.size > keysMax) known.delete(known.values().next().value!);
+}
+
+/** Sends a transaction's reply to one of its commands. */
+export function replyNotingSize(call: Call, reply: RespValue): void {
+  if (call.mode === 'read' && call.keys.length === 1 && replyBytes(reply) > LARGE_BYTES)
+    noteLargeKey(call, call.key);
+  call.reply(reply);
 }
 
 export function hasLargeKey({ context, keys }: Call): boolean {

@@ -16,6 +16,7 @@ import { CommandError, errorReply, replyOfError } from '../error-replies.ts';
 import { variantWith } from '../session/option-variants.ts';
 import { Call, type CallRunner, type Handler } from '../table/command.ts';
 import { noteLargeKey } from './large-keys.ts';
+import { countLookup } from './lookups.ts';
 import { type OutboxMessage, publishAll } from './outbox.ts';
 import { type WriteCondition, writeIf } from './write-if.ts';
 
@@ -37,7 +38,7 @@ function proceed<T>(call: Call, then: (result: T) => void, result: T): void {
 
 /**
  * Reads the first key and passes its live row, or undefined, to `then`. Replies itself on an error. Large rows
- * of a pipeline are read one at a time (`pipeline-order.ts`).
+ * of a pipeline's leaderless keys are read one at a time (`pipeline-order.ts`).
  * @param isLast no second request can follow, as one does for the value of a chunked string
  */
 export function readRow(
@@ -46,7 +47,6 @@ export function readRow(
   options: RequestOptions = call.requestOptions,
   isLast: boolean = options.isValueUnused === true,
 ): void {
-  const { statistics } = call.context;
   const { pipeline } = call.session;
   const mayDefer = pipeline.shouldDefer(call);
   call.data.read(call.key, mayDefer ? smallOnlyOptions(options) : options, (error, row) => {
@@ -63,7 +63,9 @@ export function readRow(
       call.fail(error);
       return;
     }
-    statistics.countLookup(row !== undefined);
+    // The request that follows for a chunked string counts the lookup.
+    if (isLast || call.isInTransaction || row === undefined || rowKind(row) !== KIND_CHUNKED)
+      countLookup(call, row !== undefined);
     proceed(call, then, row);
   });
   if (isLast && !mayDefer && call.mode === 'read') call.sent();
@@ -91,15 +93,14 @@ export function readContent(
   onLarge?: () => void,
   requestOptions: RequestOptions = call.requestOptions,
 ): void {
-  const { data, context } = call;
-  call.readsAgain(true);
+  const { data } = call;
   data.read(key, requestOptions, (error, row) => {
     if (error !== undefined) call.fail(error);
     else if (row === undefined) {
-      context.statistics.keyspaceMisses++;
+      countLookup(call, false);
       proceed(call, then, undefined);
     } else if (rowKind(row) === KIND_STRING) {
-      context.statistics.keyspaceHits++;
+      countLookup(call, true);
       proceed(call, then, rowValue(row));
     } else if (rowKind(row) === KIND_CHUNKED) onLarge!();
     else {
@@ -110,11 +111,10 @@ export function readContent(
         else if (!collection!.isCollection || collection!.kind === KIND_CHUNKED)
           readContent(call, then, key, onLarge, requestOptions);
         else {
-          context.statistics.keyspaceHits++;
+          countLookup(call, true);
           proceed(call, then, collection);
         }
       };
-      call.readsAgain(true);
       data.readCollection(key, requestOptions, found, onLarge !== undefined);
     }
   });
@@ -275,7 +275,6 @@ export function gather<T>(
     );
     while (begun < allowed && begun - ended < window && errors.length === 0) {
       const index = begun++;
-      call.readsAgain(false);
       request(keys[index]!, index, (error, result) => {
         if (error !== undefined) errors.push(error);
         // The requests that are still in flight after an error may bring large values.

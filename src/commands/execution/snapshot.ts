@@ -19,7 +19,6 @@ import { slotOf } from '../../ring/slots.ts';
 import { withoutValue } from '../session/option-variants.ts';
 import type { Call, Handler } from '../table/command.ts';
 import { sendTransaction, trackExpiry } from '../transactions/send.ts';
-import { replyCounted } from './lookups.ts';
 import { gather, performWith, silent } from './node-requests.ts';
 import {
   areInOneSlot,
@@ -52,14 +51,17 @@ export function readSnapshot(call: Call, byKey: Handler): void {
   if (isLocalRead(call, keys)) byKey(call);
   else if (isTooLong || !(fitsSlotTransaction(call) || maySpanSlots(call))) readValidated(call, byKey);
   else {
+    const stage = isIndivisible(call) ? 'sent' : 'sent-tentatively';
     trackExpiry(call);
-    sendTransaction([call], (error, [reply]) => finishSnapshot(call, byKey, error, reply!));
+    sendTransaction([call], (error, [reply]) => finishSnapshot(call, byKey, error, reply!), stage);
   }
 }
 
 function finishSnapshot(call: Call, byKey: Handler, error: CodedError | undefined, reply: RespValue): void {
-  if (error === undefined) replyCounted(call, reply);
-  else if (mayReadByKey(call, error)) readValidated(call, byKey, error);
+  if (error === undefined) call.reply(reply);
+  // Separate reads would see the later commands of the connection.
+  else if (mayReadByKey(call, error) && call.session.pipeline.retract(call))
+    readValidated(call, byKey, error);
   else call.fail(error);
 }
 

@@ -16,7 +16,7 @@ import type { ErrorReply } from '../../resp/value.ts';
 import { databaseOf } from '../../ring/databases.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
 import { errorReply, replyOfError } from '../error-replies.ts';
-import { GROUP_MIXED, GROUP_NONE, GROUP_SPLIT, GROUP_WIDE } from '../session/pipeline-order.ts';
+import { GROUP_MIXED, GROUP_NONE, GROUP_SPLIT, GROUP_WIDE } from '../session/order-rules.ts';
 import type { Call } from '../table/command.ts';
 
 /**

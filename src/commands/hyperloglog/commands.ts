@@ -19,6 +19,7 @@ import {
 } from '../../rows/hyperloglog.ts';
 import { KIND_STRING } from '../../rows/row.ts';
 import { errorReply } from '../error-replies.ts';
+import { countLookup } from '../execution/lookups.ts';
 import { ERROR_WRONG_TYPE, gather, type KeyRequest, updateKey } from '../execution/node-requests.ts';
 import { emit, updating } from '../execution/updates.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
@@ -116,9 +117,8 @@ function readAll(call: Call, then: (read: readonly Versions[], registers: Regist
   const readKey: KeyRequest<Versions> = (key, _, done) =>
     data.readVersions(key, requestOptions, (error, seen) => done(error, seen!));
   gather<Versions>(call, keys, readKey, (read) => {
-    const { statistics } = call.context;
     for (const [at, { versions }] of read.entries()) {
-      statistics.countLookup(versions.length > 0);
+      countLookup(call, versions.length > 0);
       if (versions.length === 0) data.notifyKeyspaceEvent(keys[at]!, 'keymiss');
     }
     const registers = emptyRegisters();

@@ -6,6 +6,7 @@ import { type RespValue, SimpleString } from '../../resp/value.ts';
 import { BODY_DELETE_UNSEEN, BODY_TOMBSTONE, rowExpireAt, rowKind } from '../../rows/row.ts';
 import { type ExpireUnit, expireAtOf, refuse } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
+import { countLookup } from '../execution/lookups.ts';
 import { gather, readRow, untouched, writeKeyIf } from '../execution/node-requests.ts';
 import { emit, updating } from '../execution/updates.ts';
 import { withoutValue } from '../session/option-variants.ts';
@@ -48,10 +49,8 @@ function exists(call: Call, options: RequestOptions): void {
     (key: ByteString, _, done) =>
       call.data.read(key, withoutValue(options), (error, row) => done(error, row !== undefined)),
     (results) => {
-      const found = results.filter((isPresent) => isPresent).length;
-      call.context.statistics.keyspaceHits += found;
-      call.context.statistics.keyspaceMisses += results.length - found;
-      call.reply(found);
+      for (const isPresent of results) countLookup(call, isPresent);
+      call.reply(results.filter((isPresent) => isPresent).length);
     },
   );
   if (isSent) call.sent();

@@ -343,7 +343,8 @@ function staysInSlot({ key, session }: Call, pattern: ByteString): boolean {
 function sort(call: Call): void {
   const options = optionsOf(call);
   const isSingleKey = call.keys.length + patternsOf(options).length === 1;
-  if (call.isInTransaction || isSingleKey) sortByKey(call, options);
+  // Beside other commands, a SORT must be one request, as a read must (`isSentAsRead`).
+  if (call.isInTransaction || (isSingleKey && (call.group < 0 || call.isAlone))) sortByKey(call, options);
   else if (isIndivisible(call)) sortAtomically(call, call.keys);
   else sortDivisibly(call, options);
 }

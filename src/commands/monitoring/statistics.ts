@@ -143,9 +143,9 @@ export class Statistics {
     this.errorsByCode.set(code, (this.errorsByCode.get(code) ?? 0) + 1);
   }
 
-  countLookup(isHit: boolean): void {
-    if (isHit) this.keyspaceHits++;
-    else this.keyspaceMisses++;
+  addLookups(hits: number, misses: number): void {
+    this.keyspaceHits += hits;
+    this.keyspaceMisses += misses;
   }
 
   /**

@@ -9,7 +9,7 @@
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import { ErrorReply, OK, type RespValue } from '../../resp/value.ts';
-import type { KeyMode } from './pipeline-order.ts';
+import type { KeyMode } from './order-rules.ts';
 
 /** The part of `Command` that tracking needs. */
 export interface CommandTraits {

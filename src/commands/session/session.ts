@@ -17,7 +17,8 @@ import type { WatchedKey } from '../transactions/codec.ts';
 import type { BarrierQueue } from './barrier-queue.ts';
 import { ConnectionGate } from './connection-gate.ts';
 import { type OptionVariant, variantWith } from './option-variants.ts';
-import { type Footprint, PipelineOrder } from './pipeline-order.ts';
+import { type Footprint } from './order-rules.ts';
+import { PipelineOrder } from './pipeline-order.ts';
 import { QueuedCommands } from './queued-commands.ts';
 import type { Subscriptions } from './subscriptions.ts';
 import type { Tracking } from './tracking.ts';
@@ -137,10 +138,7 @@ export class Session {
   commandCount = 0;
   /** Set by `end` when the socket closes. Replies are then dropped, and blocked commands end. */
   closed = false;
-  readonly #order = new ConnectionOrder(
-    () => this.pipeline.someReadsAgain(),
-    () => this.closed || this.link.hasRoom?.() !== false,
-  );
+  readonly #order = new ConnectionOrder(() => this.closed || this.link.hasRoom?.() !== false);
   #requestOptions: RequestOptions = { order: this.#order };
   #withOrder: OptionVariant | undefined;
   /** The commands since MULTI, or undefined outside a transaction. */

@@ -10,6 +10,7 @@ import { CHUNKED_BYTES_MAX } from '../../rows/chunked-string.ts';
 import { KIND_CHUNKED } from '../../rows/names.ts';
 import { KIND_STRING, type RowBody } from '../../rows/row.ts';
 import { afterSteps } from '../collections/long-commands.ts';
+import { countLookup } from '../execution/lookups.ts';
 import { silent, updateKey } from '../execution/node-requests.ts';
 import type { Call } from '../table/command.ts';
 
@@ -39,6 +40,7 @@ export function fitsOneRow({ data }: Call, key: ByteString, length: number): boo
 export function readChunkedString(call: Call, then: (value: Uint8Array) => void): boolean {
   const { view } = call.data;
   if (view?.peek(call.key)?.kind !== KIND_CHUNKED) return false;
+  countLookup(call, true);
   afterSteps(call, view.chunks(call.key).wholeInSteps(), then);
   return true;
 }

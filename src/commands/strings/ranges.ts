@@ -11,7 +11,7 @@ import { ERROR_WRONG_TYPE, readRow } from '../execution/node-requests.ts';
 import { changeString, currentString, emit } from '../execution/updates.ts';
 import { withoutValue } from '../session/option-variants.ts';
 import type { Call } from '../table/command.ts';
-import { executeAsTransaction, sendIfBehindWrite } from '../transactions/send.ts';
+import { executeAsTransaction } from '../transactions/send.ts';
 import { fitsOneRow, longStringError } from './long-strings.ts';
 
 export const STRING_EMPTY: StringBytes = new PlainString(BYTES_EMPTY);
@@ -26,7 +26,7 @@ export function readRanges(call: Call, then: (string: StringBytes | undefined) =
     else if (view === undefined) executeAsTransaction([call]);
     else then(view.chunks(call.key));
   };
-  if (!sendIfBehindWrite(call)) readRow(call, onRow, withoutValue(call.requestOptions), false);
+  readRow(call, onRow, withoutValue(call.requestOptions), false);
 }
 
 /** Returns the length of the string at the call's key, or undefined if there is none. Throws WRONGTYPE for another type. */

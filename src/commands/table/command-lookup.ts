@@ -8,7 +8,7 @@
 import { assert } from '../../base/assert.ts';
 import { refuse } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
-import type { WriteRank } from '../session/pipeline-order.ts';
+import type { WriteRank } from '../session/order-rules.ts';
 import type { Command, CommandLookup, CommandSpec, FastPathHandler, Handler } from './command.ts';
 
 const tableSize = 1024;
@@ -111,6 +111,8 @@ function prepare(
     selects: fullName === 'select' || fullName === 'reset',
     namesDatabase: fullName === 'copy' || fullName === 'move',
     readsRows: readsRows(spec, fullName),
+    readsValue:
+      order === 'read' && (rowReadingFamilies.has(spec.family) || valueReadingCommands.has(fullName)),
     hasOneKey: hasOneKey(spec),
     readsFeed: false,
     takesPolicy:
@@ -168,6 +170,15 @@ const rowReadingCommands: ReadonlySet<string> = new Set([
   'pttl',
   'expiretime',
   'pexpiretime',
+]);
+
+const valueReadingCommands: ReadonlySet<string> = new Set([
+  'dump',
+  'dure.dump',
+  'dure.get',
+  'memory|usage',
+  'object|encoding',
+  'sort_ro',
 ]);
 
 function readsRows({ order, keys, family, flags }: CommandSpec, fullName: string): boolean {

@@ -31,7 +31,7 @@ import {
   type Stage,
   type Wait,
   type WriteRank,
-} from '../session/pipeline-order.ts';
+} from '../session/order-rules.ts';
 import type { Session } from '../session/session.ts';
 
 /**
@@ -93,11 +93,13 @@ export interface CommandSpec {
   /** The arguments in the notation of `syntax.ts`. */
   readonly syntax: string;
   /**
-   * How the command is ordered within a pipeline; see `pipeline-order.ts`. `plain-write` is a `write` with
+   * How the command is ordered within a pipeline; see `order-rules.ts`. `plain-write` is a `write` with
    * the minimum number of arguments, and an `update` with more. `after-writes` waits for all earlier writes.
    * `in-turn` reads or changes only the connection's state, and replies at once. Omitted for a container.
    */
   readonly order?: KeyMode | 'plain-write' | 'after-writes' | 'in-turn' | 'free' | 'barrier';
+  /** Set for a command that is a barrier only with one of these options, because it may then block, or access other keys. */
+  readonly barrierOptions?: readonly string[];
   /** Set for a command that adds to an index or a queue; see `WriteRank`. Scripts have the rank 1, and other commands 0. */
   readonly rank?: WriteRank;
   /**
@@ -199,7 +201,7 @@ export interface Command {
   readonly barrier: boolean;
   /** Waits for earlier writes, so that a client that it notifies can read them. */
   readonly afterWrites: boolean;
-  /** See `pipeline-order.ts`. */
+  /** See `order-rules.ts`. */
   readonly rank: WriteRank;
   /** Allowed before authentication. */
   readonly beforeAuth: boolean;
@@ -216,6 +218,8 @@ export interface Command {
   readonly takesPolicy: boolean;
   /** Only reads the values of the keys that it names, starting with their rows, so it may wait for a read barrier. */
   readonly readsRows: boolean;
+  /** Only reads, and its handler needs a second request if it finds a large value or collection. */
+  readonly readsValue: boolean;
   /** It names exactly one key, as its first argument. */
   readonly hasOneKey: boolean;
   /** It is the variant of XREAD or XRANGE that serves the change feed while that is on. */
@@ -259,9 +263,6 @@ export interface RequestId {
   readonly isPoll?: boolean;
 }
 
-/** See `Call.barrier`. */
-export const CONCURRENT_KEYS_MAX = 128;
-
 /** One invocation of a command. */
 export class Call implements Footprint {
   readonly #runner: CallRunner;
@@ -269,6 +270,7 @@ export class Call implements Footprint {
   readonly command: Command;
   readonly args: readonly Uint8Array[];
   readonly keys: readonly ByteString[];
+  keyCount: number;
   readonly mode: KeyMode;
   /** The request options from `DURE.WITH`, if any. */
   readonly #override: RequestOptions | undefined;
@@ -322,6 +324,7 @@ export class Call implements Footprint {
     this.command = command;
     this.args = args;
     this.keys = keys;
+    this.keyCount = keys.length;
     // A blind write of several keys or with an id may run as a transaction, which later writes must not overtake.
     const isTransaction = command.mode === 'write' && (keys.length > 1 || requestId !== undefined);
     const isUpdate = args.length > command.plainArguments || isTransaction;
@@ -335,32 +338,24 @@ export class Call implements Footprint {
     return this.#runner.context;
   }
 
-  /**
-   * True if the call must run alone in its pipeline. A command that declares zero keys may access any key. A
-   * command with many keys in one transaction runs alone too: a pipeline of such transactions would queue more work
-   * than the leader can finish before their deadlines.
-   */
+  /** True if the call must run alone in its pipeline. A command that declares zero keys may access any key. */
   get barrier(): boolean {
-    const { keys } = this;
     const { barrier, spec, readsFeed } = this.command;
-    if (
-      keys.length > CONCURRENT_KEYS_MAX &&
-      (this.data.mayCrossSlots || slotOf(keys[0]!) === slotOf(keys.at(-1)!))
-    )
-      return true;
-    // XREAD and XREADGROUP block only with this option. A name that looks like it costs only the overlap.
-    if (spec.keys?.halfAfter !== undefined && !readsFeed)
-      return this.args.some((arg) => isWord(arg, 'BLOCK'));
-    return barrier || (keys.length === 0 && spec.keys?.countAt !== undefined);
+    const { barrierOptions } = spec;
+    // A name that looks like such an option costs only the overlap.
+    if (barrierOptions !== undefined && !readsFeed)
+      return this.args.some((arg) => barrierOptions.some((option) => isWord(arg, option)));
+    return barrier || (this.keys.length === 0 && spec.keys?.countAt !== undefined);
+  }
+
+  /** True if no other command of the connection is in flight, waiting or buffered. */
+  get isAlone(): boolean {
+    const { pipeline, hasMoreInput } = this.session;
+    return pipeline.pending <= 1 && !hasMoreInput;
   }
 
   get rank(): WriteRank {
     return this.command.rank;
-  }
-
-  /** A read-only script may still publish. */
-  get isRepeatable(): boolean {
-    return this.mode === 'read' && this.command.spec.family !== 'scripting';
   }
 
   get keepsOrder(): boolean {
@@ -372,16 +367,9 @@ export class Call implements Footprint {
     this.#runner.classify?.(this);
   }
 
-  /** Reports that the call has made its last request of the node. Until then, or its reply, later writes of its group wait. */
+  /** Reports that the call has made its last request of the node. Until then, or its reply, later commands of its group wait. */
   sent(stage: SentStage = 'sent'): void {
     this.session.pipeline.sent(this, stage);
-  }
-
-  /** See `PipelineOrder.readsAgain`. */
-  readsAgain(isIndependent: boolean): void {
-    const { outer } = this.#runner;
-    if (outer !== undefined) outer.readsAgain(false);
-    else if (this.mode === 'read') this.session.pipeline.readsAgain(this, isIndependent);
   }
 
   /**

@@ -25,7 +25,7 @@ import {
   withSpan,
 } from '../execution/transaction-scope.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
-import { GROUP_NONE } from '../session/pipeline-order.ts';
+import { GROUP_NONE } from '../session/order-rules.ts';
 import type { QueuedCommand, QueuedCommands } from '../session/queued-commands.ts';
 import { Call, type CallRunner } from '../table/command.ts';
 import {

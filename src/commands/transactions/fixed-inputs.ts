@@ -9,6 +9,8 @@ import type { ScriptsContext } from '../scripting/scripts-context.ts';
 export class FixedInputs {
   /** Wall-clock milliseconds. */
   time: number | undefined;
+  /** True once a run has reached its end. */
+  hasCompleted = false;
   readonly #source: Pick<ScriptsContext, 'seed'>;
   #seed: number | undefined;
 

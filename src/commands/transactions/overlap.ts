@@ -4,8 +4,8 @@
  */
 
 import { areInOneSlot, groupOfCall, isIndivisible } from '../execution/transaction-scope.ts';
-import { GROUP_NONE, GROUP_WIDE } from '../session/pipeline-order.ts';
-import { type Call, CONCURRENT_KEYS_MAX } from '../table/command.ts';
+import { CONCURRENT_KEYS_MAX, GROUP_NONE, GROUP_WIDE } from '../session/order-rules.ts';
+import type { Call } from '../table/command.ts';
 
 /** These commands run at the origin, after the commit. Later commands may have changed the connection's state by then. */
 const stateless: ReadonlySet<string> = new Set(['publish', 'spublish', 'ping', 'echo']);

@@ -1,24 +1,25 @@
 /**
  * Sends commands that read and write, such as INCR, to the node that runs them. Each travels as a transaction, like the
- * commands of an EXEC, and its handler runs there (`src/commands/transaction-functions.ts`). So does a read that follows a write
- * of its pipeline.
+ * commands of an EXEC, and its handler runs there (`src/commands/transaction-functions.ts`). So does a read that shares
+ * its connection with other commands.
  */
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
+import { type RequestOptions } from '../../node/api/api.ts';
 import type { ReadOptions } from '../../node/api/large-values.ts';
 import { isSamePolicy } from '../../policy/policy.ts';
 import type { RespValue } from '../../resp/value.ts';
 import { WIDE_KEY } from '../../ring/slots.ts';
 import { replyOfError } from '../error-replies.ts';
-import { replyCounted } from '../execution/lookups.ts';
-import { silent } from '../execution/node-requests.ts';
+import { replyNotingSize } from '../execution/large-keys.ts';
+import { silent, untouched } from '../execution/node-requests.ts';
 import { decodeOutboxMessage, publishAll } from '../execution/outbox.ts';
 import { policyOf, withSpan } from '../execution/transaction-scope.ts';
 import { encodeStep, optionsOfSteps } from '../once/exec-steps.ts';
 import { callerPermissionsOf, inlineSources } from '../scripting/commands.ts';
-import { withoutValue } from '../session/option-variants.ts';
-import type { SentStage } from '../session/pipeline-order.ts';
+import { variantWith, withoutValue } from '../session/option-variants.ts';
+import type { SentStage } from '../session/order-rules.ts';
 import type { Call } from '../table/command.ts';
 import {
   decodeReplies,
@@ -45,14 +46,6 @@ export function sendTransaction(
   const isCombined = first.stage === 'combined';
   const name = isCombined ? PIPELINE_TRANSACTION : EXEC_TRANSACTION;
   const hasScript = calls.some(({ command }) => command.spec.family === 'scripting');
-  const publishAndEnd = (replies: readonly RespValue[]): void => {
-    try {
-      publishAll(first.node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
-      done(undefined, replies);
-    } catch (thrown) {
-      abortAll(calls, thrown);
-    }
-  };
   const send = (commands: readonly (readonly Uint8Array[])[]): void => {
     const { database, protocol } = session;
     const { eventClasses } = data;
@@ -67,12 +60,11 @@ export function sendTransaction(
       seed: hasScript ? first.seed() : undefined,
       commands: steps,
     });
-    const readOptions: ReadOptions = { ...readOnlyOptions(requestOptions), isSmallOnly: isCombined };
+    const ofReads: ReadOptions = { ...readOnlyOptions(requestOptions), isSmallOnly: isCombined };
     const isRead = ({ command, requestId }: Call, at: number): boolean =>
       requestId === undefined && isReadOnly(command, commands[at]!);
-    const own = withSpan(calls.every(isRead) ? readOptions : optionsOfSteps(calls), calls);
+    const own = withSpan(calls.every(isRead) ? ofReads : optionsOfSteps(calls), calls);
     const options = isCombined ? { ...own, commandCount: calls.length } : own;
-    first.readsAgain(true);
     data.update(routingKeyOf(first, calls), name, args, options, (error, reply, progress) => {
       if (progress !== undefined) session.recordWrite(progress);
       try {
@@ -80,8 +72,7 @@ export function sendTransaction(
           error === undefined
             ? decodeReplies(reply)
             : calls.map((call, at) => replyOfError(isRead(call, at) ? readErrorOf(error) : error));
-        if (replies.length <= calls.length) done(error, replies);
-        else session.pipeline.afterPublishers(first, () => publishAndEnd(replies));
+        afterMessages(calls, replies, () => done(error, replies));
       } catch (thrown) {
         abortAll(calls, thrown);
       }
@@ -121,22 +112,48 @@ export function routingKeyOf(call: Call, commands: readonly Pick<Call, 'keys'>[]
 
 /** Executes a call that writes at the leader of its keys, and replies. Not for scripts or SORT. */
 export function executeUpdate(call: Call): void {
-  const { data, session, keys } = call;
-  if (keys.length > 1 || data.eventClasses !== 0 || call.requestId !== undefined) {
-    executeAsTransaction([call]);
-    return;
-  }
-  const args = encodePlainCommand(session.database, session.protocol, call.args);
-  data.update(keys[0]!, EXEC_TRANSACTION, args, call.requestOptions, (error, reply, progress) => {
+  if (call.keys.length > 1 || call.requestId !== undefined) executeAsTransaction([call]);
+  else sendCommand(call, call.requestOptions);
+}
+
+/** Like `executeAsTransaction`, for a command of one key that is no script. It is cheaper while there are no keyspace events. */
+function sendCommand(call: Call, options: RequestOptions): void {
+  const { data, session, args } = call;
+  const { database, protocol } = session;
+  const { eventClasses } = data;
+  const encoded =
+    eventClasses === 0
+      ? encodePlainCommand(database, protocol, args)
+      : encodeTransaction({ database, watched: [], protocol, eventClasses, commands: [args] });
+  data.update(call.key, EXEC_TRANSACTION, encoded, options, (error, reply, progress) => {
     if (progress !== undefined) session.recordWrite(progress);
     try {
       if (error !== undefined) call.fail(error);
-      else call.reply(decodeReplies(reply)[0]!);
+      else afterMessages([call], decodeReplies(reply), ([own]) => replyNotingSize(call, own!));
     } catch (thrown) {
       call.abort(thrown);
     }
   });
   call.sent();
+}
+
+/** Publishes the messages that follow the calls' own replies, behind those of earlier commands. Then calls `done`. */
+function afterMessages(
+  calls: readonly Call[],
+  replies: readonly RespValue[],
+  done: (replies: readonly RespValue[]) => void,
+): void {
+  const [first] = calls as [Call];
+  if (replies.length <= calls.length) done(replies);
+  else
+    first.session.pipeline.afterPublishers(first, () => {
+      try {
+        publishAll(first.node, replies.slice(calls.length).map(decodeOutboxMessage), () => {});
+        done(replies);
+      } catch (thrown) {
+        abortAll(calls, thrown);
+      }
+    });
 }
 
 /**
@@ -153,7 +170,7 @@ export function executeAsTransaction(calls: readonly Call[], then: () => void = 
         executeSequentially(calls, then);
         return;
       }
-      for (let at = 0; at < calls.length; at++) replyCounted(calls[at]!, replies[at]!);
+      for (let at = 0; at < calls.length; at++) replyNotingSize(calls[at]!, replies[at]!);
       then();
     },
     'sent',
@@ -170,14 +187,26 @@ function executeSequentially([call, ...others]: readonly Call[], then: () => voi
 }
 
 /**
- * Sends a read of one key as a transaction if it follows a write of its pipeline, and returns true in that case. A read of the row
- * may need a second request, so later writes would wait for its reply, which follows the earlier write's commit.
+ * Returns true if a read of one logged key must run as a transaction, which is always one request. Its handler would read the row,
+ * and then perhaps a large value, and later commands would have to wait for that. So the handler runs only if there are none, or if
+ * a read barrier lets it end at once.
  */
-export function sendIfBehindWrite(call: Call): boolean {
-  if (call.keys.length !== 1 || !call.session.pipeline.isBehindWrite(call)) return false;
+export function isSentAsRead(call: Call): boolean {
+  const { command, keys, group, optionsAfterBarrier, session } = call;
+  if (!command.readsValue || keys.length !== 1 || group < 0 || call.waitsFor === 'all') return false;
+  // The calls of `dure/client` are unrelated, and it does not wait for DURE.GET.
+  if (session.isDureClient && command.fullName === 'dure.get') return false;
+  return optionsAfterBarrier === undefined ? !call.isAlone : optionsAfterBarrier.barrier === undefined;
+}
+
+const readOptions = variantWith({ isReadOnly: true, prefersReplica: true });
+
+/** The handler of a call that `isSentAsRead`. */
+export function sendRead(call: Call): void {
   trackExpiry(call);
-  executeAsTransaction([call]);
-  return true;
+  // OBJECT and MEMORY inspect a key without using it.
+  const isInspection = call.command.spec.name === 'encoding' || call.command.spec.name === 'usage';
+  sendCommand(call, readOptions(isInspection ? untouched(call) : call.requestOptions));
 }
 
 /** Call it for a read that runs as a transaction, which reports no expiry times. A client that caches the values needs them. */

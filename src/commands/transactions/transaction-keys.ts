@@ -28,6 +28,7 @@ import type { ChunkedString } from '../../rows/chunked-string.ts';
 import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
 import { checkBitfield } from '../bitmaps/increments.ts';
 import { KEY_EVENT, type OutboxMessage } from '../execution/outbox.ts';
+import { type Statistics } from '../monitoring/statistics.ts';
 import { isAddition } from './additions.ts';
 import type { FixedInputs } from './fixed-inputs.ts';
 
@@ -56,6 +57,8 @@ export class TransactionKeys implements KeysApi, ValuesView {
   /** Called with the keys of each command of a script. An exception aborts the whole transaction. */
   checkScriptKeys: ((keys: readonly ByteString[]) => void) | undefined = undefined;
   #steps: Steps<void>[] | undefined = undefined;
+  #hits = 0;
+  #misses = 0;
 
   /**
    * @param transactions the nested transactions that a command may run, such as EVAL inside MULTI/EXEC
@@ -98,6 +101,17 @@ export class TransactionKeys implements KeysApi, ValuesView {
     if (isScript && added !== undefined && view.isUnknown?.(added) === true) this.get(added);
     if (isAddition(name, args)) view.additionKey = keys[0];
     if (name === 'bitfield') checkBitfield(this.#view, keys[0]!, args);
+  }
+
+  countLookup(isHit: boolean): void {
+    if (isHit) this.#hits++;
+    else this.#misses++;
+  }
+
+  /** Call it when a run is complete. Only the first such run of a transaction counts. */
+  reportLookups(statistics: Statistics | undefined): void {
+    if (!this.#inputs.hasCompleted) statistics?.addLookups(this.#hits, this.#misses);
+    this.#inputs.hasCompleted = true;
   }
 
   get pairBytesMax(): number {

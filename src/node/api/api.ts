@@ -67,6 +67,8 @@ export interface RequestOptions {
   readonly isValueUnused?: boolean;
   /** The update cannot write. It is retried freely, and its errors have the outcome `none`. */
   readonly isReadOnly?: boolean;
+  /** The read-only update of one key probably needs only its row, so the origin tries its own replica before the leader. */
+  readonly prefersReplica?: boolean;
   /**
    * The update fails instead of going on without a majority. It may repeat a request that another node received,
    * whose idempotency record only a majority is certain to hold.

@@ -16,15 +16,12 @@ export class ConnectionOrder {
   sharedRound = 0;
   /** Until this monotonic time, each of its writes gets a request of its own. */
   aloneUntil = 0;
-  /** Called before the node makes a second request for a read, to fetch a large value. Later requests have overtaken that one. */
-  readonly onSecondRequest: () => void;
   /** How many of its next requests are sent one at a time, because their replies may be large (`logged/origin/flow-control.ts`). */
   serialCount = 0;
   /** Returns false while the client has too many unread replies for a large one. */
   readonly hasRoom: () => boolean;
 
-  constructor(onSecondRequest: () => void = () => {}, hasRoom: () => boolean = () => true) {
-    this.onSecondRequest = onSecondRequest;
+  constructor(hasRoom: () => boolean = () => true) {
     this.hasRoom = hasRoom;
   }
 }

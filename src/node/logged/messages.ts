@@ -73,6 +73,8 @@ export interface Attempt {
   readonly isExtensible: boolean;
   /** The leader answers with `pair-too-large` instead of a large row; see `ReadOptions.isSmallOnly`. */
   readonly isSmallOnly: boolean;
+  /** See `RequestOptions.isUntouched`. A leader of release 0.6.0 ignores it. */
+  readonly isUntouched?: boolean;
   /** The request is a read that the leader may return to its origin if the reply is too large to hold (`leader/reply-budget.ts`). */
   readonly mayDefer?: boolean;
   /**
@@ -247,6 +249,7 @@ const flag = {
   wait: 512,
   defer: 1024,
   omitReceipt: 2048,
+  untouched: 4096,
 } as const;
 
 export function writeRequestMessage(
@@ -275,6 +278,7 @@ export function writeRequestMessage(
         (attempt.mayBorrow ? flag.borrow : 0) |
         (attempt.isExtensible ? flag.extensible : 0) |
         (attempt.isSmallOnly ? flag.smallOnly : 0) |
+        (attempt.isUntouched === true ? flag.untouched : 0) |
         (attempt.mayDefer === true ? flag.defer : 0) |
         (operation.isReadOnly ? flag.readOnly : 0) |
         (operation.policy === policy ? 0 : flag.policy),
@@ -362,6 +366,7 @@ export function readRequestMessage(reader: ByteReader, scripts: ScriptRegistry):
       mayBorrow: (flags & flag.borrow) !== 0,
       isExtensible: (flags & flag.extensible) !== 0,
       isSmallOnly: (flags & flag.smallOnly) !== 0,
+      isUntouched: (flags & flag.untouched) !== 0,
       mayDefer: (flags & flag.defer) !== 0,
       operation: decodeOperation(reader, flags, policy, scripts),
     });

@@ -221,7 +221,6 @@ export class Reads {
 
   #fetchString(key: ByteString, options: RequestOptions, done: ReadDone): void {
     const readOnly = { ...options, isReadOnly: true };
-    options.order?.onSecondRequest();
     this.#updates.update(key, FETCH_STRING_NAME, [bytesOf(key)], readOnly, false, (error, row) =>
       done(error, (row ?? undefined) as Row | undefined),
     );
@@ -241,7 +240,6 @@ export class Reads {
         const timeout =
           options.timeoutMs === undefined ? {} : { timeoutMs: Math.max(0, deadline - lane.node.now()) };
         const left = { ...options, ...timeout, isReadOnly: true };
-        options.order?.onSecondRequest();
         this.#updates.update(
           key,
           FETCH_COLLECTION_NAME,

@@ -155,7 +155,7 @@ describe('MGET of keys in one slot', () => {
     cluster.advance(50);
     client.client.messages.length = 0;
     client.ask('mget a{t} b{t}');
-    assert.match(client.ask('info stats'), /keyspace_hits:1\|keyspace_misses:1\|/);
+    assert.deepEqual(cluster.lookups(), { hits: 1, misses: 1 });
     cluster.advance(300);
     assert.deepEqual(client.client.messages, ['>2|$10|invalidate|*1|$4|a{t}|']);
   });
@@ -222,7 +222,7 @@ describe('large commands', () => {
       const keys = largeKeys.slice(0, 72);
       assert.equal(client.ask(msetOf(keys, 'v'.repeat(250_000))), '+OK|');
       const answer = client.send(['mget', ...keys, ...keys]);
-      cluster.pump();
+      cluster.advance(500);
       assert.deepEqual(
         (answer.reply as Uint8Array[]).map(({ length }) => length),
         new Array(144).fill(250_000),

@@ -176,7 +176,7 @@ describe('a pipeline across groups', () => {
   it('fetches no large values for a client that does not take its replies', () => {
     const { cluster, client, keys } = start();
     for (const key of keys) client.askAndWait(['set', key, 'v'.repeat(1_000_000)]);
-    Object.assign(client.client.session.link, { whenWritable: () => {} });
+    Object.assign(client.client.session.link, { hasRoom: () => false });
     const answers = client.sendChunk([...keys, ...keys].map((key) => `get ${key}`));
     cluster.advance(1000, 20);
     assert.ok(answers.filter(({ pending }) => !pending).length <= 2);

@@ -126,14 +126,16 @@ describe('a pipeline within a group', () => {
     for (const read of ['get', 'dump', 'digest']) {
       it(`a read behind ${read} does not go back in time`, () => {
         const { cluster, writer, client } = begin();
+        const value = client.askAndWait(`${read} {t}big`);
         cluster.hold('n2', 'n1');
         const answers = client.sendChunk([`${read} {t}big`, 'exists {t}big', 'incr {t}n']);
-        // The key is deleted between the first requests of both reads and the second of the first.
+        // The key is deleted while the leader's answers to both reads are on their way.
         deliverAll(cluster, 'n2', 'n1');
         cluster.pump();
         writer.askAndWait('del {t}big');
         cluster.release('n2', 'n1');
-        assert.deepEqual(repliesOf(cluster, answers), [missing, ':0|', ':1|']);
+        const [first, exists] = repliesOf(cluster, answers);
+        assert.ok(first === value || (first === missing && exists === ':0|'), exists);
       });
     }
   });

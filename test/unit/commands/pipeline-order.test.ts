@@ -2,14 +2,15 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import * as fc from 'fast-check';
 import {
+  CONCURRENT_KEYS_MAX,
   type Footprint,
   GROUP_NONE,
   type KeyMode,
-  PipelineOrder,
   type Stage,
   type Wait,
   type WriteRank,
-} from '../../../src/commands/session/pipeline-order.ts';
+} from '../../../src/commands/session/order-rules.ts';
+import { PipelineOrder } from '../../../src/commands/session/pipeline-order.ts';
 
 class FakeCommand implements Footprint {
   keepsOrder = false;
@@ -24,12 +25,13 @@ class FakeCommand implements Footprint {
   rank: WriteRank = 0;
   stage: Stage = 'waiting';
   group = GROUP_NONE;
-  isRepeatable = false;
+  keyCount: number;
 
   constructor(name: string, mode: KeyMode, keys: readonly string[], barrier = false, overlaps = false) {
     this.name = name;
     this.mode = mode;
     this.keys = keys;
+    this.keyCount = keys.length;
     this.waitsFor = barrier ? 'all' : 'conflicts';
     this.overlaps = overlaps && mode === 'write';
   }
@@ -180,7 +182,7 @@ describe('the order of a pipeline', () => {
         publishes: false,
         overlaps: false,
         rank: 0,
-        isRepeatable: false,
+        keyCount: 1,
         keepsOrder: false,
         stage: 'waiting',
         group: GROUP_NONE,
@@ -238,12 +240,39 @@ describe('the order of a pipeline', () => {
 });
 
 describe('a pipeline of logged commands', () => {
+  const logged = (name: string, keyCount = 1): FakeCommand =>
+    Object.assign(new FakeCommand(name, 'read', ['k']), { group: 0, keyCount });
+
+  for (const [keyCount, expected] of [
+    [CONCURRENT_KEYS_MAX - 1, 'many one'],
+    [CONCURRENT_KEYS_MAX, 'many'],
+  ] as const)
+    it(`starts "${expected}" if the first command has ${keyCount} keys`, () => {
+      const many = logged('many', keyCount);
+      const { pipeline, started } = entered(many, logged('one'));
+      pipeline.sent(many, 'sent');
+      assert.equal(started(), expected);
+      leave(pipeline, many);
+      assert.equal(started(), 'many one');
+    });
+
+  it('lets a command make further requests only until a later one has started', () => {
+    const [first, second] = [logged('first'), logged('second')];
+    const { pipeline } = entered(first);
+    pipeline.sent(first, 'sent');
+    assert.equal(pipeline.retract(first), true);
+    pipeline.enter(second);
+    assert.equal(second.started, false);
+    pipeline.sent(first, 'sent');
+    assert.deepEqual([second.started, pipeline.retract(first)], [true, false]);
+  });
+
   it('makes the decisive requests of each group in order, however many requests a command needs', async () => {
     const spec = fc.record({
       mode: fc.constantFrom<KeyMode>('read', 'read', 'update'),
       group: fc.constantFrom(0, 1),
       rank: fc.constantFrom<WriteRank>(0, 1, 2),
-      requests: fc.constantFrom('one', 'one-unannounced', 'two', 'deferred'),
+      requests: fc.constantFrom('one', 'one-unannounced', 'two'),
     });
     await fc.assert(
       fc.property(
@@ -255,29 +284,19 @@ describe('a pipeline of logged commands', () => {
           const lastRequests: number[] = [];
           let requestCount = 0;
           for (const [at, { mode, group, rank, requests }] of specs.entries()) {
-            const isRepeatable = mode === 'read';
-            const command = Object.assign(new FakeCommand('', mode, [`${group}:${at % 3}`]), {
-              group,
-              rank,
-              isRepeatable,
-            });
+            const command = Object.assign(new FakeCommand('', mode, [`${group}:${at % 3}`]), { group, rank });
             const request = (then: () => void): void => {
               lastRequests[at] = requestCount++;
               replies.push(then);
             };
-            const finish = (): void => {
-              if (pipeline.isConfirmed(command)) pipeline.leave(command);
-              else pipeline.confirm(command, () => pipeline.leave(command), command.start);
-            };
+            const finish = (): void => pipeline.leave(command);
             const last = (): void => {
-              if (isRepeatable) pipeline.readsAgain(command, true);
               request(finish);
               pipeline.sent(command, 'sent');
             };
             command.start = () => {
-              assert.ok(isRepeatable || lastRequests[at] === undefined, 'a write runs once');
+              assert.equal(lastRequests[at], undefined, 'a command runs once');
               if (requests === 'one') last();
-              else if (requests === 'deferred') request(() => pipeline.defer(command, last));
               else request(requests === 'two' ? last : finish);
             };
             pipeline.enter(command);

@@ -8,6 +8,8 @@ import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 
 const script = (call: string): string => `EVAL return(redis.call(${call})) 1 n`;
 
+const manyKeys = Array.from({ length: 200 }, (_, at) => `many${at}`);
+
 /** Several families use the same keys, so that a wrong order changes a reply. */
 const families: Readonly<Record<string, readonly string[]>> = {
   'a blind write': ['SET n 1'],
@@ -20,6 +22,15 @@ const families: Readonly<Record<string, readonly string[]>> = {
   'a script': [script("'INCR',KEYS[1]")],
   'a read of a string': ['GET n', 'STRLEN n'],
   'a read of a key': ['EXISTS n', 'TYPE h', 'TTL n'],
+  'a read of several keys': [
+    'MGET n other',
+    'EXISTS n h',
+    'SINTER s1 s2',
+    'XREAD COUNT 1 STREAMS s empty 0 0',
+  ],
+  'many keys': [`MSET ${manyKeys.join(' 1 ')} 1`, `MGET n ${manyKeys.join(' ')}`],
+  'an inspection': ['DUMP n', 'OBJECT ENCODING h', 'MEMORY USAGE j', 'PFCOUNT sketch'],
+  SORT: ['SADD s1 2 1', 'SORT s1', 'SORT_RO s1 DESC', 'SORT s1 STORE sorted'],
   'a collection': ['HINCRBY h f 1', 'HGETALL h'],
   'a large collection': ['RPUSH list x', 'LRANGE list -2 -1', 'LLEN list'],
   'a chunked string': ['SETBIT bits 7 1', 'BITCOUNT bits 0 0', 'SETBIT bits 7 0'],
@@ -79,6 +90,22 @@ describe('a pipeline', () => {
     ]);
     assert.deepEqual(awaitReplies(cluster, answers).slice(4), ['*1|:2|', ':3|', '$1|3|', ':4|']);
     assert.equal(entries() - before, 2);
+  });
+
+  it('counts each lookup of a read once, wherever the read runs', () => {
+    const { cluster, client } = start();
+    client.askAndWait('SET n 1', 'HSET h f 1');
+    const hits = ['GET n', 'HGET h other', 'LLEN list', 'GETBIT bits 0', 'STRLEN n', script("'GET',KEYS[1]")];
+    const reads = [...hits, 'HGETALL missing', 'MGET n missing', 'MULTI', 'TTL n', 'GET missing', 'EXEC'];
+    for (const send of [
+      () => reads.map((line) => client.askAndWait(line)),
+      () => awaitReplies(cluster, client.sendChunk(reads)),
+      () => awaitReplies(cluster, client.sendChunk(['INCR n', ...reads, 'APPEND n 0'])),
+    ]) {
+      const before = cluster.lookups();
+      send();
+      assert.deepEqual(cluster.lookups(), { hits: before.hits + hits.length + 2, misses: before.misses + 3 });
+    }
   });
 
   it('keeps the database that it selects while an EXEC is in flight', () => {

@@ -5,7 +5,8 @@ import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { bytesOf } from '../../../src/base/bytes.ts';
-import { type Footprint, GROUP_NONE, PipelineOrder } from '../../../src/commands/session/pipeline-order.ts';
+import { type Footprint, GROUP_NONE } from '../../../src/commands/session/order-rules.ts';
+import { PipelineOrder } from '../../../src/commands/session/pipeline-order.ts';
 import { DeliveryQueue } from '../../../src/node/services/pubsub/delivery-queue.ts';
 import { SubscriptionTable } from '../../../src/node/services/pubsub/subscription-table.ts';
 import { RequestParser } from '../../../src/resp/parser.ts';
@@ -34,7 +35,7 @@ test('a pipeline releases the commands that were batched with another', () => {
     publishes: false,
     overlaps: false,
     rank: 0,
-    isRepeatable: false,
+    keyCount: 0,
     keepsOrder: false,
     stage: 'waiting',
     group: GROUP_NONE,

@@ -318,8 +318,8 @@ export interface KeyPolicies {
   readonly mayCrossSlots: boolean;
   /** Its writes are committed by a log, and not by a quorum for each key. */
   readonly isLogged: boolean;
-  /** Its origin records the access, unless the command does not count as one. */
-  readonly isPlainRead?: boolean;
+  /** False if its origin records the access, or the command does not count as one. */
+  readonly touchesKeys?: boolean;
   readonly isReadOnly?: boolean;
   /** See `PreparedTransaction`. */
   readonly areWritesIndependent?: boolean;
@@ -837,7 +837,8 @@ export class TransactionView implements KeysView {
       const { uncommitted, opened } = state;
       state.uncommitted = state.opened = undefined;
       const exists = state.row !== undefined && !isTombstone(state.row);
-      if (uncommitted === undefined && exists && !this.#policies.isPlainRead) accesses.touch(state.rowKey);
+      if (uncommitted === undefined && exists && this.#policies.touchesKeys !== false)
+        accesses.touch(state.rowKey);
       if (uncommitted !== undefined || (opened !== undefined && isChanged(opened)))
         this.changed = appended(this.changed, state);
       if (uncommitted !== undefined) {

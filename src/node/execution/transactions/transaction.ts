@@ -141,7 +141,11 @@ export class Transaction implements KeyPolicies {
   }
 
   get isPlainRead(): boolean {
-    return this.#operation.kind === 'read' || this.isUntouched;
+    return this.#operation.kind === 'read';
+  }
+
+  get touchesKeys(): boolean {
+    return !this.isPlainRead && !this.isUntouched;
   }
 
   get avoidsForeignCollections(): boolean {

@@ -192,6 +192,7 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     job.waitsFor = job.blockedBy = undefined;
     try {
       if (job.transaction?.lane !== lane) job.transaction = lane.transactions.prepare(operation, 'log');
+      job.transaction.isUntouched = operation.isReadOnly && job.attempt.isUntouched === true;
       if (job.wait?.hasWaited === true) job.transaction.hasWaited = true;
       return true;
     } catch (error) {

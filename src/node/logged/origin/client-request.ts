@@ -11,9 +11,10 @@
 import { CodedError } from '../../../base/errors.ts';
 import { isLinearizablePolicy, isLoggedPolicy } from '../../../policy/policy.ts';
 import type { UpdateDone, UpdateReply, WriteProgress } from '../../api/api.ts';
-import type { ReadOptions } from '../../api/large-values.ts';
+import { LARGE_BYTES, type ReadOptions } from '../../api/large-values.ts';
 import { ERROR_LARGE_ROW } from '../../execution/admission/large-requests.ts';
 import type { Operation } from '../../execution/operation.ts';
+import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import type { ReturnReason } from '../../execution/remote/returned-request.ts';
 import type { Transaction } from '../../execution/transactions/transaction.ts';
 import type { LoggedLane } from '../dependencies.ts';
@@ -21,7 +22,7 @@ import type { Group } from '../layout.ts';
 import type { Result } from '../messages.ts';
 import type { QueuedRequest } from './connection-queue.ts';
 import { joinConnection, leaveConnection, recallSuccessors, rerouteInOrder } from './connection-queue.ts';
-import { admitLarge, largeBytesOf, passTurn, waitsForTurn } from './flow-control.ts';
+import { admitLarge, largeBytesOf, passTurn, takeTurns, waitsForTurn } from './flow-control.ts';
 import { type Exit, KeyedRequest } from './keyed-request.ts';
 import { readLocally } from './local-reads.ts';
 import type { LogProgress } from './log-progress.ts';
@@ -241,9 +242,7 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
       this.finish(undefined);
       return;
     }
-    const { order } = this.options;
-    if (reason === 'large-reply' && this.mode === 'logged' && order !== undefined)
-      order.serialCount = order.requests;
+    if (reason === 'large-reply' && this.mode === 'logged') takeTurns(this);
     this.#origin.choice.learn(this, this.#origin.choice.firstOwnerOf(this), reason);
     if (reason === 'wide') this.#hasFoundOtherSlot ||= this.#isScriptOnLoggedKeys();
     this.countReturn(reason);
@@ -285,6 +284,11 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
   }
 
   override finish(error: CodedError | undefined, reply?: UpdateReply, progress?: WriteProgress): void {
+    if (this.operation.isReadOnly && this.mode !== 'logged' && bytesOfReply(reply ?? null) > LARGE_BYTES) {
+      takeTurns(this);
+      // Only reads without a receipt can be in flight behind it.
+      recallSuccessors(this);
+    }
     if (error === undefined) passTurn(this);
     super.finish(error, reply, progress);
   }

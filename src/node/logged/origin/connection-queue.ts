@@ -56,7 +56,7 @@ export function leaveConnection(request: QueuedRequest): void {
   else order.latest[sequence] = previous;
   request.previous = request.next = undefined;
   order.requests--;
-  order.serialCount = Math.max(0, Math.min(order.serialCount - 1, order.requests));
+  order.serialCount = Math.max(0, Math.min(order.serialCount - 1, order.requests + 1));
   if (!request.operation.isReadOnly) order.writes--;
   if (previous?.phase === 'returned') rerouteInOrder(previous);
   if (next?.phase === 'waiting') table.retry(next);

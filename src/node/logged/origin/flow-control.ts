@@ -17,14 +17,20 @@ const returnedReadBytes = 16 * 1024 * 1024;
 const roomPollMs = 10;
 
 /**
- * Returns true if a request must wait because a leader has returned a read behind a write for its large reply. The other requests
- * that the connection had made by then may have such replies too. So each waits for the one before, and until the client has room.
+ * Call it when a read turns out to have a large reply. The other requests that its connection has made by then may have such
+ * replies too, and so may the next one. They therefore take turns: each waits for the one before, and until the client has room.
  */
+export function takeTurns({ options: { order } }: QueuedRequest): void {
+  if (order !== undefined) order.serialCount = order.requests + 1;
+}
+
+/** Returns true if a request must wait because of `takeTurns`. A client that reads slowly does not use up its timeout. */
 export function waitsForTurn(request: QueuedRequest, now: number): boolean {
   const { order } = request.options;
   if (order === undefined || order.serialCount === 0) return false;
   if (request.previous !== undefined) return true;
   if (order.hasRoom()) return false;
+  request.prolong(now + request.lane.node.limits.requestTimeoutMs);
   request.resumeAt = now + roomPollMs;
   request.table.watch(request);
   return true;

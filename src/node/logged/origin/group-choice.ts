@@ -51,13 +51,16 @@ export class GroupChoice {
       // The leader will meet the same error, and report it in the order of the connection's requests.
       if (!(error instanceof CodedError)) throw error;
     }
+    if (transaction !== undefined)
+      transaction.isUntouched = operation.isReadOnly && options.isUntouched === true;
     const keys = transaction?.keys ?? [];
     const databases = transaction?.databases ?? NO_DATABASES;
     request.mayBorrow = maySpan && keys.some((key) => this.#ownerOf(request, slotOf(key)) !== firstOwner);
     if (request.mayBorrow && !operation.isReadOnly)
       for (const key of keys) this.#borrowed.add(loanKeyOf(lane, slotOf(key)));
-    // A read-only transaction of one key goes to the leader. It may read a large collection, whose index only the leader has.
-    request.mayReadLocally = keys.length > 1 && keys.length <= snapshotKeysMax && databases.size === 0;
+    // Without `prefersReplica`, a read-only transaction of one key is likely to read a large collection, whose index only the leader has.
+    const isOfRows = keys.length > 1 || options.prefersReplica === true;
+    request.mayReadLocally = isOfRows && keys.length <= snapshotKeysMax && databases.size === 0;
     if (maySpan && databases.size > 0)
       request.mayBorrow ||= slotsOfDatabases(lane, databases).some(
         (slot) => this.#ownerOf(request, slot) !== firstOwner,

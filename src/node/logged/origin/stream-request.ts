@@ -118,6 +118,7 @@ export abstract class StreamRequest {
       mayBorrow: false,
       isExtensible: this.options.timeoutMs === undefined,
       isSmallOnly: this.options.isSmallOnly === true,
+      isUntouched: this.options.isUntouched === true,
       mayDefer: false,
       wait: undefined,
       operation: this.operation,

@@ -98,9 +98,38 @@ describe('large requests', () => {
 });
 
 describe('a pipeline of reads', () => {
-  it('fetches large rows, local or forwarded, in order and only as its client reads', () => {
-    const cluster = new PumpedCluster({ nodes: 5 });
-    const keys = Array.from({ length: 12 }, (_, at) => `k${at}`);
+  const keys = Array.from({ length: 12 }, (_, at) => `k${at}`);
+
+  for (const [nodes, origin] of [
+    [5, 'n1'],
+    [3, 'n1'],
+    [3, 'n2'],
+    [3, 'n3'],
+  ] as const)
+    it(`gets large values of logged keys at ${origin} of ${nodes} nodes in order, and only as its client reads`, () => {
+      const cluster = new CommandCluster({ nodes }).settled(200);
+      for (const key of keys) cluster.mustWrite('n2', key, large);
+      const client = cluster.client(origin);
+      const answers = client.sendChunk(keys.map((key) => `get ${key}`));
+      answers.push(client.send('set k11 later'));
+      const answered = (): number => answers.filter(({ pending }) => !pending).length;
+      let room = 3;
+      client.client.session.link.hasRoom = () => answered() < room;
+      // Each wait exceeds the timeout of a request.
+      for (; room <= keys.length; room += 3) {
+        cluster.advance(3000, 50);
+        assert.equal(answered(), room);
+      }
+      cluster.advance(100);
+      assert.deepEqual(
+        answers.map(({ reply }) => (reply instanceof Uint8Array ? reply.length : showReply(reply!))),
+        [...keys.map(() => large.length), '+OK|'],
+      );
+      cluster.finish();
+    });
+
+  it('fetches large rows of leaderless keys, local or forwarded, in order and only as its client reads', () => {
+    const cluster = new PumpedCluster({ nodes: 5, policy: policyFor('PA/EL', 3) });
     for (const key of keys) cluster.mustWrite('n2', key, large);
     const { client } = fakeServer(cluster.node('n1'));
     let resume: (() => void) | undefined;

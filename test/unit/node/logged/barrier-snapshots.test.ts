@@ -183,7 +183,7 @@ describe('reads of several keys behind a barrier', () => {
     assert.ok(repliesOf('MULTI', 'GET a', 'GET large', 'GET large', 'EXEC')[4] === `*3|$1|1|${bulk}${bulk}`);
     assert.ok(repliesOf('MGET absent large large')[0] === `*3|$-1|${bulk}${bulk}`);
     assert.equal(transactions(), before + 2);
-    assert.match(repliesOf('INFO stats')[0]!, /keyspace_hits:2\|keyspace_misses:1\|/);
+    assert.deepEqual(cluster.lookups(), { hits: 5, misses: 1 });
     cluster.finish();
   });
 
