@@ -16,6 +16,7 @@ import { seriesOf } from '../../src/rows/part.ts';
 import {
   compareTimestamps,
   isRowIntact,
+  isRowLive,
   isTombstone,
   KIND_STRING,
   ROW_HEADER_BYTES,
@@ -295,13 +296,13 @@ export class Eviction {
   }
 
   /**
-   * Parts that no head row names do not count towards the limit, and stay until the horizon passes them. So the writes since
+   * Parts that no live head row names do not count towards the limit, and stay until the horizon passes them. So the writes since
    * `settle` can take a disk above the limit without any eviction. Waits only while such parts explain a node's whole excess.
    */
   #awaitAbandonedParts(): void {
-    const isExplained = ({ disk }: Machine): boolean => {
+    const isExplained = ({ disk, clock }: Machine): boolean => {
       const excess = storedBytesOn(disk) - this.#storedBytesMax;
-      return excess > 0 && excess <= abandonedBytesOn(disk);
+      return excess > 0 && excess <= abandonedBytesOn(disk, clock.wall());
     };
     const patienceMs = slowdownOf(this.#plan) * settlePatienceMs;
     for (let ms = 0; ms < patienceMs && this.#cluster.present.some(isExplained); ms += 100)
@@ -351,6 +352,7 @@ export class Eviction {
     // The burst fills the WAL files. On a slow disk, a write batch can then wait over a second for a memtable flush and
     // value-log garbage collection, and no eviction is stored meanwhile. That time is granted again, once.
     if (present.some((each) => sizeOf(each) > this.#storedBytesMax)) this.#awaitLimit(sizeOf, stalledMs);
+    this.#awaitAbandonedParts();
     return present.flatMap((each) => this.#checkLimit(each, storedBytesOn(each.disk)));
   }
 
@@ -388,14 +390,15 @@ export class Eviction {
   }
 }
 
-/** Returns the bytes of the parts that the head row on the same disk does not name. */
-function abandonedBytesOn(disk: Machine['disk']): number {
+/** Returns the bytes of the parts that the head row on the same disk does not name, or whose collection has expired. */
+function abandonedBytesOn(disk: Machine['disk'], wall: number): number {
   let bytes = 0;
   for (const [key, row] of disk.entries()) {
     if (!isRowKey(key) || isHeadKey(key) || isTombstone(row)) continue;
     const element = rowKeyElement(key);
     const head = disk.peek(key.slice(0, -element.length));
-    if (!seriesNamedBy(head).includes(seriesOf(element))) bytes += key.length + row.length;
+    if (!isRowLive(head, wall) || !seriesNamedBy(head).includes(seriesOf(element)))
+      bytes += key.length + row.length;
   }
   return bytes;
 }
