@@ -112,6 +112,32 @@ export function bulkReply(bytes: Uint8Array): Stepwise<RespValue> {
   return encodedBulk(bytes);
 }
 
+/**
+ * Returns the reply that lists the values of keys. A transaction can return a large one only if it is encoded. One that is too large
+ * even then stays as it is, and fails its transaction, so that the origin can read the keys one by one.
+ */
+export function valuesReply(call: Call, values: readonly (Uint8Array | null)[]): Stepwise<RespValue> {
+  const bytes = call.isInTransaction
+    ? values.reduce((sum, value) => sum + (value?.length ?? 0) + bulkHeaderBytes, 0)
+    : 0;
+  return bytes > LARGE_BYTES && bytes < LONG_REPLY_BYTES_MAX ? encodedValues(values) : values;
+}
+
+const bulkHeaderBytes = 16;
+
+function* encodedValues(values: readonly (Uint8Array | null)[]): Steps<RespValue> {
+  const writer = new ChunkWriter();
+  writer.header('array', values.length);
+  for (let at = 0, stepEnd = LARGE_BYTES; at < values.length; at++) {
+    const value = values[at] ?? null;
+    writer.nested(value !== null && value.length > LARGE_BYTES ? yield* encodedBulk(value) : value);
+    if (writer.length < stepEnd && (at + 1) % STEP_ITEMS !== 0) continue;
+    stepEnd = writer.length + LARGE_BYTES;
+    yield;
+  }
+  return writer.end();
+}
+
 function shaped(values: RespValue[], shape: ListShape): RespValue {
   if (shape === 'array') return values;
   if (shape === 'set') return new SetReply(values);

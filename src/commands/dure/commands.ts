@@ -11,7 +11,7 @@ import { strictUtf8Text } from '../../base/utf8.ts';
 import { JsonError } from '../../json/canonical.ts';
 import { type Pointer, parsePointer, ScanBudget } from '../../json/pointer.ts';
 import { policyText, requestPolicyFromText } from '../../policy/policy-text.ts';
-import { ErrorReply, MapReply, OK, SimpleString } from '../../resp/value.ts';
+import { ErrorReply, MapReply, OK, type RespValue, SimpleString } from '../../resp/value.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
 import { KIND_JSON } from '../../rows/names.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
@@ -25,6 +25,7 @@ import {
   syntaxError,
 } from '../arguments.ts';
 import { readVersionsAsJson } from '../collection-json.ts';
+import { afterSteps, replyAfterSteps, valuesReply } from '../collections/long-commands.ts';
 import { errorReply } from '../error-replies.ts';
 import { countLookup } from '../execution/lookups.ts';
 import { writeBody } from '../execution/node-requests.ts';
@@ -73,16 +74,18 @@ function getVersions(call: Call): void {
       path === undefined ? read.versions.map(({ value }) => value) : partsOf(read.versions, path);
     // DURE.SET would turn a document into a string, so a caller that writes the value back must know of one.
     const isDocument = path === undefined && read.versions[0]?.kind === KIND_JSON;
-    call.reply(
-      values instanceof ErrorReply
-        ? values
-        : new MapReply([
-            // Sent as base64url, because clients that decode replies as UTF-8 would corrupt raw bytes.
-            ['context', encodeBase64Url(read.context)],
-            ['values', values],
-            ...(isDocument ? [['type', kindName(KIND_JSON)] as const] : []),
-          ]),
-    );
+    const answer = (listed: RespValue): void =>
+      replyAfterSteps(
+        call,
+        new MapReply([
+          // Sent as base64url, because clients that decode replies as UTF-8 would corrupt raw bytes.
+          ['context', encodeBase64Url(read.context)],
+          ['values', listed],
+          ...(isDocument ? [['type', kindName(KIND_JSON)] as const] : []),
+        ]),
+      );
+    if (values instanceof ErrorReply) call.reply(values);
+    else afterSteps(call, valuesReply(call, values), answer);
   });
   // A collection or a chunked string needs a second read. `dure/client` shares its connections among unrelated calls, and needs
   // only the order of each key.

@@ -6,7 +6,6 @@
 import { BYTES_EMPTY, type ByteString } from '../../base/bytes.ts';
 import { type Steps, type Stepwise, stepsOf } from '../../base/steps.ts';
 import type { RequestOptions, ValuesView } from '../../node/api/api.ts';
-import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import { parseSafeInteger } from '../../resp/number.ts';
 import { OK, type RespValue } from '../../resp/value.ts';
 import { ChunkedString, STRING_STEP_BYTES, type StringBytes } from '../../rows/chunked-string.ts';
@@ -21,7 +20,7 @@ import {
   rowValue,
 } from '../../rows/row.ts';
 import { clampedIntegerOf, EXPIRE_UNITS, positiveExpireAt, refuse } from '../arguments.ts';
-import { bulkReply, listReply, replyAfterSteps } from '../collections/long-commands.ts';
+import { bulkReply, replyAfterSteps, valuesReply } from '../collections/long-commands.ts';
 import { arityError } from '../error-replies.ts';
 import { countLookup } from '../execution/lookups.ts';
 import {
@@ -36,7 +35,6 @@ import {
   writeKeyIf,
 } from '../execution/node-requests.ts';
 import { currentString, emit, updating } from '../execution/updates.ts';
-import { replyBytes } from '../monitoring/call-size.ts';
 import { withoutValue } from '../session/option-variants.ts';
 import type { Session } from '../session/session.ts';
 import type { Call, CommandContext, HandlerTable } from '../table/command.ts';
@@ -184,24 +182,12 @@ function getdel(call: Call, view: ValuesView): RespValue {
   return current?.value ?? null;
 }
 
-type Values = readonly (Uint8Array | null)[];
-
 /** Returns the reply of a short MGET in a transaction, without copying a value. Returns undefined if a string is chunked. */
-function valuesInView(call: Call, view: ValuesView): Values | undefined {
+function valuesInView(call: Call, view: ValuesView): readonly (Uint8Array | null)[] | undefined {
   const bodies = call.keys.map((key) => view.peek(key));
   if (bodies.some((body) => body?.kind === KIND_CHUNKED)) return undefined;
   for (const body of bodies) countLookup(call, body !== undefined);
   return bodies.map((body) => (body?.kind === KIND_STRING ? body.value : null));
-}
-
-/** A transaction can return a long reply only if it is encoded. */
-function replyWithValues(call: Call, values: Values): void {
-  if (!call.isInTransaction || replyBytes(values) <= LARGE_BYTES) call.reply(values);
-  else
-    replyAfterSteps(
-      call,
-      listReply(values, (value) => value),
-    );
 }
 
 function mget(call: Call): void {
@@ -209,7 +195,7 @@ function mget(call: Call): void {
   const isDirect = view !== undefined && eventClasses === 0 && call.keys.length <= UNPAUSED_KEYS_MAX;
   const values = isDirect ? valuesInView(call, view) : undefined;
   if (values !== undefined) {
-    replyWithValues(call, values);
+    replyAfterSteps(call, valuesReply(call, values));
     return;
   }
   gatherValues<Row | undefined>(
@@ -218,10 +204,10 @@ function mget(call: Call): void {
     (key, _, done) => call.data.read(key, call.requestOptions, done),
     (rows) => {
       for (const row of rows) countLookup(call, row !== undefined);
-      replyWithValues(
-        call,
-        rows.map((row) => (row === undefined || rowKind(row) !== KIND_STRING ? null : rowValue(row))),
+      const found = rows.map((row) =>
+        row === undefined || rowKind(row) !== KIND_STRING ? null : rowValue(row),
       );
+      replyAfterSteps(call, valuesReply(call, found));
     },
     replyValuesBytesMax(call),
   );

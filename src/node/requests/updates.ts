@@ -36,7 +36,9 @@ export class Updates {
     const bytes = bytesOfArguments(args);
     const bytesMax = (bytes > argumentBytesMax && transactions.argumentBytesMaxOf(name)) || argumentBytesMax;
     const refusal =
-      bytes > bytesMax ? argumentsError(bytes, bytesMax) : admission.refusal(key, true, options.isUndo);
+      bytes > bytesMax
+        ? argumentsError(bytes, bytesMax)
+        : admission.refusal(key, options.isReadOnly !== true, options.isUndo);
     if (refusal !== undefined) {
       done(refusal, null, undefined);
       return;

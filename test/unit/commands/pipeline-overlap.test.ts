@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { replyBytes } from '../../../src/commands/monitoring/call-size.ts';
 import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
 import { awaitReplies, CommandCluster, type PumpedClient } from '../../support/pumped-commands.ts';
 import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
@@ -106,6 +107,15 @@ describe('a pipeline', () => {
       send();
       assert.deepEqual(cluster.lookups(), { hits: before.hits + hits.length + 2, misses: before.misses + 3 });
     }
+  });
+
+  it('of reads is served by a node whose clock is wrong, as a single read is', () => {
+    const { cluster, client } = start();
+    cluster.machine(client.node.id).clock.wallMs += 600_000;
+    cluster.advance(8000, 20);
+    const [write, ...reads] = awaitReplies(cluster, client.sendChunk(['SET n 1', 'JSON.GET j', 'LLEN list']));
+    assert.match(write!, /^-TRYAGAIN the clock/);
+    assert.deepEqual(reads, ['$7|{"n":0}|', ':2001|']);
   });
 
   it('keeps the database that it selects while an EXEC is in flight', () => {
@@ -220,6 +230,44 @@ describe('large replies behind a write', () => {
         values().map(({ length }) => length),
         Array(10).fill(2 * LARGE_BYTES),
       );
+    });
+
+  /** Its client reads nothing after the first large reply. */
+  function stalled(writes: Parameters<PumpedClient['sendChunk']>[0]) {
+    const { cluster, client } = start();
+    const other = cluster.client(client.node.id);
+    other.askAndWait(['SET', 'k', new Uint8Array(900_000)]);
+    cluster.advance(2000, 20);
+    const answers = client.sendChunk(['SET n 1', 'GET k', 'GET k', 'GET k', ...writes]);
+    client.client.session.link.hasRoom = () => answers[1]!.pending;
+    // The writes take the budget while the leader's answer is on its way.
+    for (let count = 0; count < 100 && cluster.endIterations(); count++);
+    cluster.advance(500, 20);
+    return { cluster, other, answers };
+  }
+
+  it('that a client does not read hold up no change of policy', () => {
+    const { other } = stalled(['INCR n']);
+    assert.match(other.askAndWait('DURE.POLICY SET job: PA/EL'), /acknowledged.*missed\|\*0\|$/);
+  });
+
+  it('that a client does not read hold up no large write of another client', () => {
+    const value = new Uint8Array(900_000);
+    const { cluster, other, answers } = stalled([
+      ['MSET', ...manyKeys.slice(0, 20).flatMap((key) => [key, value])],
+    ]);
+    const write = other.send(['SET', 'other', value]);
+    cluster.advance(100);
+    assert.deepEqual([write.pending, answers.at(-1)!.pending], [false, true]);
+  });
+
+  for (const read of ['MGET n big', 'DURE.GET big'])
+    it(`to ${read} may exceed the limit on the replies of a transaction that writes`, () => {
+      const { cluster, client } = start();
+      client.askAndWait('SETRANGE big 34000000 x');
+      const answers = client.sendChunk(['SET n 1', read, 'INCR n']);
+      assert.deepEqual(awaitReplies(cluster, answers.slice(2)), [':2|']);
+      assert.ok(replyBytes(answers[1]!.reply!) > 34_000_000);
     });
 
   it('share the commit up to the threshold', () => {

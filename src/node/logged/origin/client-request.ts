@@ -44,6 +44,7 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
   next: QueuedRequest | undefined = undefined;
   sequence = -1;
   isOvertaken = false;
+  releaseBudget: (() => void) | undefined = undefined;
 
   transaction: Transaction | undefined = undefined;
   readonly #origin: ClientOrigin;

@@ -18,6 +18,8 @@ export interface QueuedRequest extends KeyedRequest {
   sequence: number;
   /** True for a read once a later write of its list has entered the stream, and so may have been executed. */
   isOvertaken: boolean;
+  /** Set once the request has taken from the budget for large values. It may be called again. */
+  releaseBudget: (() => void) | undefined;
   /** Chooses the request's list, and appends the request to it. */
   place(): void;
   /** Like `dispatch`, but leaves the later requests waiting. */

@@ -1,5 +1,6 @@
 /** Makes a request wait: for its turn behind large replies, or in the phase `admitting` for their budget or a slow disk. */
 
+import { MovingKeys } from '../../../policy/moving-keys.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { RequestOptions } from '../../api/api.ts';
 import { LARGE_BYTES } from '../../api/large-values.ts';
@@ -24,16 +25,27 @@ export function takeTurns({ options: { order } }: QueuedRequest): void {
   if (order !== undefined) order.serialCount = order.requests + 1;
 }
 
-/** Returns true if a request must wait because of `takeTurns`. A client that reads slowly does not use up its timeout. */
+/** Returns true if a request must wait because of `takeTurns`. */
 export function waitsForTurn(request: QueuedRequest, now: number): boolean {
   const { order } = request.options;
   if (order === undefined || order.serialCount === 0) return false;
   if (request.previous !== undefined) return true;
   if (order.hasRoom()) return false;
-  request.prolong(now + request.lane.node.limits.requestTimeoutMs);
+  awaitClient(request, now);
+  return true;
+}
+
+/**
+ * A client may read slowly for any time, and that must not hold up others. So its requests give back the budget for large values.
+ * They do not use up their timeouts either, except during a change of policy, which waits for all writes in flight.
+ */
+function awaitClient(request: QueuedRequest, now: number): void {
+  const { policies, limits } = request.lane.node;
+  for (let each: QueuedRequest | undefined = request; each !== undefined; each = each.next)
+    each.releaseBudget?.();
+  if (policies.moving === MovingKeys.NONE) request.prolong(now + limits.requestTimeoutMs);
   request.resumeAt = now + roomPollMs;
   request.table.watch(request);
-  return true;
 }
 
 /** Call it when a request has succeeded. The default timeouts of those that wait for their turns begin again. */
@@ -66,6 +78,7 @@ export function admitLarge(request: QueuedRequest, bytes: number): void {
   }
   if (options.timeoutMs === undefined) request.deadline = Number.POSITIVE_INFINITY;
   const start = (_: RequestOptions, release: () => void): void => {
+    request.releaseBudget = release;
     request.done = (...result) => {
       release();
       done(...result);
