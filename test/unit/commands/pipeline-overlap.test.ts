@@ -232,6 +232,19 @@ describe('large replies behind a write', () => {
       );
     });
 
+  it('of transactions that write are built only as the client reads them', () => {
+    const { cluster, client } = start();
+    client.askAndWait(['SET', 'k', new Uint8Array(2 * LARGE_BYTES)]);
+    const answers = client.sendChunk(Array(10).fill(['MULTI', 'INCR n', 'GET k', 'EXEC']).flat());
+    const counts = (): unknown[] => answers.flatMap(({ reply }) => (Array.isArray(reply) ? [reply[0]] : []));
+    client.client.session.link.hasRoom = () => counts().length < 3;
+    cluster.advance(500, 20);
+    assert.equal(cluster.client('n1').askAndWait('GET n'), '$1|3|');
+    client.client.session.link.hasRoom = () => true;
+    awaitReplies(cluster, answers.slice(-1));
+    assert.deepEqual(counts(), [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+  });
+
   /** Its client reads nothing after the first large reply. */
   function stalled(writes: Parameters<PumpedClient['sendChunk']>[0]) {
     const { cluster, client } = start();

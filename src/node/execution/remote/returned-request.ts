@@ -12,7 +12,7 @@ import { CodedError } from '../../../base/errors.ts';
  * - `siblings`: it accesses a key with siblings, which no leader can write.
  * - `needs-log`: it runs without a leader, and accesses a key that only a leader may change.
  * - `out-of-order`: the previous request of its connection was returned.
- * - `large-reply`: it is a read that must wait for its origin's budget for large values.
+ * - `large-reply`: it is a read that must wait for its origin's budget for large values, or it follows a request with a large reply.
  */
 export const RETURN_REASONS = [
   'moved',

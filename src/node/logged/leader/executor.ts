@@ -5,11 +5,13 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import type { UpdateReply } from '../../api/api.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
 import { scopeOf } from '../../cluster/sites/lane.ts';
 import { Batch } from '../../execution/batches/batch.ts';
 import type { BatchMode, Condition } from '../../execution/batches/job.ts';
 import { RunLimit } from '../../execution/batches/limits.ts';
 import type { BatchOwner } from '../../execution/batches/ports.ts';
+import { bytesOfReply } from '../../execution/remote/call-codec.ts';
 import { returnedFor } from '../../execution/remote/returned-request.ts';
 import type { TransactionView } from '../../execution/transactions/transaction-view.ts';
 import { sharedWriteCountOf } from '../../execution/transactions/write-many.ts';
@@ -221,7 +223,11 @@ export class Executor implements BatchOwner<Job, LoggedLane> {
     if (previous === undefined) return 'run';
     if (previous.status === 'refused' || (previous.phase === 'pending' && previous.batch !== batch))
       return 'wait';
-    return previous.status === 'returned' ? returnedFor('out-of-order') : 'run';
+    if (previous.status === 'returned') return returnedFor('out-of-order');
+    // Every replica stores a large reply as a receipt. The next may be as large, so the origin must send its requests one by one.
+    return job.attempt.hasReceipt && bytesOfReply(previous.value) > LARGE_BYTES
+      ? returnedFor('large-reply')
+      : 'run';
   }
 
   /** Makes a job wait for the woken clients of its keys, and returns true if there is one. Blocked clients keep their order by their queues. */

@@ -285,10 +285,10 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
   }
 
   override finish(error: CodedError | undefined, reply?: UpdateReply, progress?: WriteProgress): void {
-    if (this.operation.isReadOnly && this.mode !== 'logged' && bytesOfReply(reply ?? null) > LARGE_BYTES) {
+    if (bytesOfReply(reply ?? null) > LARGE_BYTES) {
       takeTurns(this);
-      // Only reads without a receipt can be in flight behind it.
-      recallSuccessors(this);
+      // A leader returns the successors that would get a receipt. Any others are reads, and may simply run again.
+      if (this.mode !== 'logged') recallSuccessors(this);
     }
     if (error === undefined) passTurn(this);
     super.finish(error, reply, progress);

@@ -18,7 +18,7 @@ const returnedReadBytes = 16 * 1024 * 1024;
 const roomPollMs = 10;
 
 /**
- * Call it when a read turns out to have a large reply. The other requests that its connection has made by then may have such
+ * Call it when a request turns out to have a large reply. The other requests that its connection has made by then may have such
  * replies too, and so may the next one. They therefore take turns: each waits for the one before, and until the client has room.
  */
 export function takeTurns({ options: { order } }: QueuedRequest): void {
