@@ -5,7 +5,6 @@ import { TransactionKeys } from '../transactions/transaction-keys.ts';
 
 export function countLookup(call: Call, isHit: boolean): void {
   const { data } = call;
-  if (!(data instanceof TransactionKeys)) call.context.statistics.addLookups(Number(isHit), Number(!isHit));
-  // The reads of a command that writes do not count, as in Redis.
-  else if (call.mode === 'read') data.countLookup(isHit);
+  if (data instanceof TransactionKeys) data.countLookup(isHit);
+  else call.context.statistics.addLookups(Number(isHit), Number(!isHit));
 }

@@ -28,7 +28,6 @@ import {
 import { integer32Of, isWord, refuse, syntaxError } from '../arguments.ts';
 import { afterSteps } from '../collections/long-commands.ts';
 import { ERROR_DB_INDEX, ERROR_NO_KEY, errorReply } from '../error-replies.ts';
-import { countLookup } from '../execution/lookups.ts';
 import { readRow, silent, updateKey, writeKeyIf } from '../execution/node-requests.ts';
 import { withoutValue } from '../session/option-variants.ts';
 import { fitsOneRow, readChunkedString, writeLongString } from '../strings/long-strings.ts';
@@ -148,7 +147,6 @@ function rename(call: Call, onlyIfNone: boolean, none: RespValue = ERROR_NO_KEY)
       }
       const { versions, context } = read;
       const [body] = versions;
-      countLookup(call, body !== undefined);
       if (body === undefined) call.reply(none);
       else if (call.keys[0] === call.keys[1]) call.reply(onlyIfNone ? 0 : OK);
       else if (versions.length > 1) call.fail(siblingsError(versions.length));

@@ -131,6 +131,7 @@ function setInView(
     view.put(key, isPast ? BODY_TOMBSTONE : body, !keepsTtl);
     if (current === undefined && !isPast) emit(call, 'new');
   }
+  if (isGet) countLookup(call, current !== undefined);
   if (isGet && current === undefined) emit(call, 'keymiss');
   if (isSet) {
     emit(call, 'set');
@@ -158,6 +159,7 @@ const getAndExpire = updating((call, view) => {
   const { time, unit } = setOptionsOf(args, 2, 'P');
   const current = currentString(call, view);
   const wall = data.wall();
+  countLookup(call, current !== undefined);
   if (current === undefined) {
     // A time in the past deletes the key, which another replica may hold. Redis validates it only if the key exists.
     const given = time !== undefined && unit!.absolute ? (parseSafeInteger(time) ?? 0) : 0;
@@ -177,6 +179,7 @@ const getAndExpire = updating((call, view) => {
 
 function getdel(call: Call, view: ValuesView): RespValue {
   const current = currentString(call, view);
+  countLookup(call, current !== undefined);
   view.put(call.key, current === undefined ? BODY_DELETE_UNSEEN : BODY_TOMBSTONE, false);
   emit(call, current === undefined ? 'keymiss' : 'del');
   return current?.value ?? null;

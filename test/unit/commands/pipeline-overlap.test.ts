@@ -96,7 +96,14 @@ describe('a pipeline', () => {
   it('counts each lookup of a read once, wherever the read runs', () => {
     const { cluster, client } = start();
     client.askAndWait('SET n 1', 'HSET h f 1');
-    const hits = ['GET n', 'HGET h other', 'LLEN list', 'GETBIT bits 0', 'STRLEN n', script("'GET',KEYS[1]")];
+    const hits = [
+      'GET n',
+      'HGET h other',
+      'LLEN list',
+      'GETBIT bits 0',
+      'GETEX n EX 99',
+      script("'GET',KEYS[1]"),
+    ];
     const reads = [...hits, 'HGETALL missing', 'MGET n missing', 'MULTI', 'TTL n', 'GET missing', 'EXEC'];
     for (const send of [
       () => reads.map((line) => client.askAndWait(line)),
