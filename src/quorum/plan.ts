@@ -140,8 +140,7 @@ export class PlanCache {
   #add(partition: number, slot: number): Plan {
     const built = this.#build(partition, slot);
     const content = JSON.stringify(built);
-    const plan = this.#distinct.get(content) ?? built;
-    this.#distinct.set(content, plan);
+    const plan = this.#distinct.getOrInsert(content, built);
     this.#plans[partition] = plan;
     return plan;
   }

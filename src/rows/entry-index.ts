@@ -150,14 +150,11 @@ export class EntryIndex {
   get byScore(): SortedList<Entry> {
     this.#secondary ??= new Map();
     const { byScore } = this.#orders;
-    let order = this.#secondary.get(byScore);
-    if (order === undefined) {
+    return this.#secondary.getOrInsertComputed(byScore, () => {
       const entries = this.byName.slice();
       const isPlain = this.#orders === PLAIN_ORDERS;
-      order = new SortedList(isPlain ? sortedByScore(entries) : entries.sort(comparing(byScore)));
-      this.#secondary.set(byScore, order);
-    }
-    return order;
+      return new SortedList(isPlain ? sortedByScore(entries) : entries.sort(comparing(byScore)));
+    });
   }
 
   /** Returns the rank of a member's entry in `byScore`. */

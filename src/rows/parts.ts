@@ -185,12 +185,7 @@ export class Parts {
   }
 
   part(element: ByteString): Part {
-    let part = this.#all.get(element);
-    if (part === undefined) {
-      part = new Part(element);
-      this.#all.set(element, part);
-    }
-    return part;
+    return this.#all.getOrInsertComputed(element, () => new Part(element));
   }
 
   find(element: ByteString): Part | undefined {
@@ -266,8 +261,7 @@ export class Parts {
   ): Steps<Map<Part, Entry[]>> {
     const assigned: Map<Part, Entry[]> = new Map();
     const put = (part: Part, entry?: Entry): void => {
-      const known = assigned.get(part) ?? [];
-      assigned.set(part, known);
+      const known = assigned.getOrInsert(part, []);
       if (entry !== undefined) known.push(entry);
     };
     let count = 0;

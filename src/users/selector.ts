@@ -138,9 +138,7 @@ export class Selector {
     const pattern = rule.slice(at);
     if (hasSpaces(pattern)) return RULE_SYNTAX;
     if (pattern.length > PATTERN_CHARS_MAX) return ruleLongPattern;
-    const known = this.#patterns.get(pattern);
-    if (known === undefined) this.#patterns.set(pattern, { pattern, access });
-    else known.access |= access;
+    this.#patterns.getOrInsert(pattern, { pattern, access }).access |= access;
     return undefined;
   }
 
@@ -172,9 +170,7 @@ export class Selector {
       if (subcommand === undefined) return ruleUnknown;
       this.#set(subcommand, true);
     } else {
-      const known = this.#firstArguments.get(command.index);
-      if (known === undefined) this.#firstArguments.set(command.index, new Set([argument]));
-      else known.add(argument);
+      this.#firstArguments.getOrInsert(command.index, new Set()).add(argument);
     }
     this.#recordRule(word);
     return undefined;

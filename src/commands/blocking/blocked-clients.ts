@@ -153,8 +153,7 @@ export class BlockedClients implements Subscriber {
         queues: new Map(),
         subscribed: 'no',
       }));
-      const queue = waiters.queues.get(queueKey) ?? new Set();
-      waiters.queues.set(queueKey, queue.add(entry));
+      const queue = waiters.queues.getOrInsert(queueKey, new Set()).add(entry);
       if (queue.size === 1) isFirst = true;
     }
     if (isFirst) this.#try(entry);

@@ -14,8 +14,7 @@ const largeKeys: WeakMap<CommandContext, Set<ByteString>> = new WeakMap();
 const keysMax = 1024;
 
 export function noteLargeKey({ context }: Call, key: ByteString): void {
-  const known = largeKeys.get(context) ?? new Set();
-  largeKeys.set(context, known.add(key));
+  const known = largeKeys.getOrInsert(context, new Set()).add(key);
   if (known.size > keysMax) known.delete(known.values().next().value!);
 }
 

@@ -192,9 +192,7 @@ export function divideKeys(call: Call, staysSingle?: (key: ByteString) => boolea
       continue;
     }
     const id = (isOneSlot ? 0 : slotOf(key)) + classOf(key) * SLOT_COUNT;
-    const positions = byId.get(id);
-    if (positions === undefined) byId.set(id, [at]);
-    else positions.push(at);
+    byId.getOrInsert(id, []).push(at);
   }
   const shared: number[][] = [];
   for (const positions of byId.values()) {

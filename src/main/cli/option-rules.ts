@@ -34,8 +34,7 @@ function refuseSecondValues(command: Command): void {
     if (option instanceof RepeatableOption) continue;
     const attribute = option.attributeName();
     command.on(`option:${option.name()}`, (text: unknown) => {
-      const first = given.get(attribute) ?? { option, text };
-      given.set(attribute, first);
+      const first = given.getOrInsert(attribute, { option, text });
       if (first.option !== option)
         command.error(
           `error: ${first.option.long} and ${option.long} contradict each other; nothing was done`,

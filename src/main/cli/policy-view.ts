@@ -54,9 +54,7 @@ export function mergePolicies(reports: readonly NodePolicies[]): PoliciesView {
         policy.origin,
         policy.setAt,
       ]);
-      const known = shared.get(key);
-      if (known === undefined) shared.set(key, { policy, nodes: [node] });
-      else known.nodes.push(node);
+      shared.getOrInsert(key, { policy, nodes: [] }).nodes.push(node);
     }
   }
   const policies = [...shared.values()].map(({ policy, nodes }): SharedPolicy => ({ ...policy, nodes }));

@@ -128,17 +128,8 @@ export class Policies {
       ttlMs === undefined
     )
       return override;
-    let byOwn = this.#overridden.get(override);
-    if (byOwn === undefined) {
-      byOwn = new WeakMap();
-      this.#overridden.set(override, byOwn);
-    }
-    let policy = byOwn.get(own);
-    if (policy === undefined) {
-      policy = { ...own, ...override };
-      byOwn.set(own, policy);
-    }
-    return policy;
+    const byOwn = this.#overridden.getOrInsertComputed(override, () => new WeakMap());
+    return byOwn.getOrInsertComputed(own, () => ({ ...own, ...override }));
   }
 
   /** See `NodeApi.metadata`. */

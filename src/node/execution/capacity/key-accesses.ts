@@ -86,9 +86,7 @@ export class KeyAccesses {
     this.#table.set(hash, this.now, frequency);
     const plan = this.#plans.of(rowKeySlot(rowKey));
     if (plan.selfIsTarget && plan.targets.length === 1) return;
-    const unshared = this.#unshared.get(plan);
-    if (unshared === undefined) this.#unshared.set(plan, [hash, frequency]);
-    else unshared.push(hash, frequency);
+    this.#unshared.getOrInsert(plan, []).push(hash, frequency);
   }
 
   #rises(frequency: number): boolean {

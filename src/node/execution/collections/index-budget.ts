@@ -23,10 +23,9 @@ export class IndexBudget {
 
   /** Counts an index until `release` has been called as often. */
   hold(cached: CachedCollection): void {
-    const holding = this.#held.get(cached) ?? { holders: 0, bytes: 0 };
+    const holding = this.#held.getOrInsert(cached, { holders: 0, bytes: 0 });
     holding.holders++;
     cached.isHeld = true;
-    this.#held.set(cached, holding);
     this.#recount(cached, holding);
   }
 

@@ -30,8 +30,8 @@ export class MissedRows {
 
   add(site: string, slot: number, time: number): void {
     const partition = this.#context.topology.read.partitionOfSlot(slot);
-    const times = this.#times.get(site) ?? new Map<number, number>();
-    this.#times.set(site, times.set(partition, Math.min(time, times.get(partition) ?? time)));
+    const times = this.#times.getOrInsert(site, new Map());
+    times.set(partition, Math.min(time, times.get(partition) ?? time));
   }
 
   /** Returns the time of the oldest missed row that anti-entropy does not know of yet; Infinity for none. */

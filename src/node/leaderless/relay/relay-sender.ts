@@ -58,11 +58,8 @@ export class RelaySender {
   }
 
   #windowOf(site: string, plans: PlanCache): Window {
-    const known = this.#windows.get(plans);
-    if (known !== undefined) return known;
-    const window: Window = { site, plans, rows: 0, bytes: 0, open: new Map(), unanswered: new Set() };
-    this.#windows.set(plans, window);
-    return window;
+    const create = (): Window => ({ site, plans, rows: 0, bytes: 0, open: new Map(), unanswered: new Set() });
+    return this.#windows.getOrInsertComputed(plans, create);
   }
 
   #queue(window: Window, relayed: RelayedRow, attempt: number): void {

@@ -44,11 +44,7 @@ export class UpdateBatches implements QueueHost {
       update.done(refusal, null, undefined);
       return;
     }
-    let queue = this.#queues.get(slot);
-    if (queue === undefined) {
-      queue = new SlotQueue(this, slot);
-      this.#queues.set(slot, queue);
-    }
+    const queue = this.#queues.getOrInsertComputed(slot, () => new SlotQueue(this, slot));
     if (queue.length >= queueMax) {
       lane.node.counters.failuresOverload++;
       const message = `${queueMax} updates of keys in this slot are already queued; nothing was written; try again later`;

@@ -261,8 +261,7 @@ export class Draft {
       if (!isBorrowed) this.#rows.push(each);
       if (other === undefined) continue;
       sent ??= new Map();
-      const outgoing = sent.get(other) ?? { borrowed: [], copies: [] };
-      sent.set(other, outgoing);
+      const outgoing = sent.getOrInsert(other, { borrowed: [], copies: [] });
       if (isBorrowed) outgoing.borrowed.push(each);
       else outgoing.copies.push({ ...each, isSiteRow: false });
     }

@@ -33,12 +33,10 @@ export class RequestTable<Request extends TableRequest> implements Scheduled {
   }
 
   streamOf(group: Group): Stream<Request> {
-    let stream = this.streams.get(group.id);
-    if (stream === undefined) {
-      stream = new Stream(this.environment, group, this.replicaOf);
-      this.streams.set(group.id, stream);
-    }
-    return stream;
+    return this.streams.getOrInsertComputed(
+      group.id,
+      () => new Stream(this.environment, group, this.replicaOf),
+    );
   }
 
   /** Dispatches a request at the end of the iteration. */

@@ -87,9 +87,7 @@ export class GroupState {
         for (const loanKey of change.units) this.loans.delete(loanKey);
         return;
       case 'send': {
-        const queue = this.deliveries.get(change.to) ?? [];
-        queue.push(change);
-        this.deliveries.set(change.to, queue);
+        this.deliveries.getOrInsert(change.to, []).push(change);
         return;
       }
       case 'delivered': {

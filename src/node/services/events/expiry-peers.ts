@@ -32,9 +32,7 @@ export class ExpiryPeers {
     const { plans, self, links } = this.#context;
     for (const id of plans.of(rowKeySlot(expiry.rowKey)).targets) {
       if (id === self || !links.isLive(id)) continue;
-      const expiries = this.#reported.get(id);
-      if (expiries === undefined) this.#reported.set(id, [expiry]);
-      else expiries.push(expiry);
+      this.#reported.getOrInsert(id, []).push(expiry);
     }
   }
 

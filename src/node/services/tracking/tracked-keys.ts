@@ -91,9 +91,7 @@ export class TrackedKeys {
     if (known === undefined || (known.bucket !== 0 && known.bucket <= bucket)) return;
     this.#clearExpiry(key, known.bucket);
     known.bucket = bucket;
-    const keys = this.#expiring.get(bucket);
-    if (keys === undefined) this.#expiring.set(bucket, new Set([key]));
-    else keys.add(key);
+    this.#expiring.getOrInsertComputed(bucket, () => new Set()).add(key);
   }
 
   #clearExpiry(key: ByteString, bucket: number): void {

@@ -145,9 +145,7 @@ export class TrackingHandler implements FamilyHandler, TrackingApi {
     this.#clients.set(client, holder);
     for (const prefix of prefixes) {
       holder.prefixes.add(prefix);
-      const holders = this.#prefixes.get(prefix);
-      if (holders === undefined) this.#prefixes.set(prefix, new Set([holder]));
-      else holders.add(holder);
+      this.#prefixes.getOrInsert(prefix, new Set()).add(holder);
     }
     this.#refreshPeers();
     if (known !== undefined && prefixes.length === 0) {
