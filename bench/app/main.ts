@@ -10,10 +10,8 @@ import { count, table } from '../support/format.ts';
 import { publish } from '../support/publish.ts';
 import { scratchDirectory } from '../support/scratch.ts';
 import { median } from '../support/statistics.ts';
-import { startBefore, startDure } from '../systems/dure.ts';
-import { startKvrocks } from '../systems/kvrocks.ts';
-import { startRedis } from '../systems/redis.ts';
-import type { Starter, System, SystemStart } from '../systems/system.ts';
+import { startersOf } from '../systems/starters.ts';
+import type { System, SystemStart } from '../systems/system.ts';
 import { LIBRARIES } from './clients.ts';
 import { type AppLoad, type AppRun, runApp } from './load.ts';
 import { MIXES } from './mixes.ts';
@@ -49,17 +47,13 @@ const flags = readFlags(usage, {
   publish: { type: 'boolean', default: false },
 });
 
-const starters: Readonly<Record<string, Starter>> = {
-  dure: startDure,
-  redis: startRedis,
-  kvrocks: startKvrocks,
-};
+const starters = startersOf(flags.before);
 const users = whole(flags, 'users');
 const rate = flags.rate === undefined ? undefined : positive({ rate: flags.rate }, 'rate');
 const warmUpMs = positive(flags, 'warm-up') * 1000;
 const roundMs = positive(flags, 'seconds') * 1000;
 const rounds = whole(flags, 'rounds');
-const names = listOf(flags, 'systems', Object.keys(starters));
+const names = listOf(flags, 'systems', ['dure', 'redis', 'kvrocks']);
 const rows = listOf(flags, 'mixes', Object.keys(MIXES)).flatMap((mix) =>
   listOf(flags, 'libraries', Object.keys(LIBRARIES)).flatMap((library) =>
     [1, users].map((connections) => {
@@ -99,8 +93,8 @@ const startIn = (name: string): SystemStart => ({
   isProfiled: flags.profile,
 });
 const systems: System[] = [];
-for (const name of names) systems.push(await starters[name]!(startIn(name)));
-if (flags.before !== undefined) systems.push(await startBefore(startIn('before'), flags.before));
+for (const name of names) systems.push(await starters[name](startIn(name)));
+if (flags.before !== undefined) systems.push(await starters.before(startIn('before')));
 for (const system of systems.toReversed()) await warmUp(system);
 
 const runs = rows.map(() => systems.map((): AppRun[] => []));

@@ -12,13 +12,11 @@ import { listOf, positive, readFlags } from '../support/flags.ts';
 import { describe, type Span, summarize } from '../support/profile.ts';
 import { publish } from '../support/publish.ts';
 import { scratchDirectory } from '../support/scratch.ts';
-import { startBefore, startDure } from '../systems/dure.ts';
 import { requireRunnable } from '../systems/dure-nodes.ts';
-import { startEtcd } from '../systems/etcd.ts';
-import { startKvrocks } from '../systems/kvrocks.ts';
 import { stopStarted, versionOf } from '../systems/processes.ts';
-import { redisVersion, startRedis } from '../systems/redis.ts';
-import type { Starter, System, SystemName } from '../systems/system.ts';
+import { redisVersion } from '../systems/redis.ts';
+import { startersOf } from '../systems/starters.ts';
+import type { System, SystemName } from '../systems/system.ts';
 import { untilQuiet } from '../systems/usage.ts';
 import { type Dataset, fill } from './datasets.ts';
 import { importApi } from './drivers.ts';
@@ -70,13 +68,7 @@ const leadShare = 0.15;
 /** The stages that share their servers. */
 const testbeds: readonly (readonly Stage[])[] = [['core', 'rest', 'transfer'], ['embedded'], ['interval']];
 
-const starters: Readonly<Record<SystemName, Starter>> = {
-  dure: startDure,
-  before: (start) => startBefore(start, resolve(flags.before!)),
-  redis: startRedis,
-  kvrocks: startKvrocks,
-  etcd: startEtcd,
-};
+const starters = startersOf(flags.before);
 
 /** Returns the titles of the chosen systems that are installed, and prints their versions. */
 function findSystems(): Map<SystemName, string> {

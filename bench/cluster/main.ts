@@ -17,13 +17,11 @@ import { ms } from '../support/format.ts';
 import { describe, type Span, summarize } from '../support/profile.ts';
 import { scratchDirectory } from '../support/scratch.ts';
 import { countsFrom, startCounting } from '../systems/counts.ts';
-import { startBefore, startDure } from '../systems/dure.ts';
 import { requireRunnable } from '../systems/dure-nodes.ts';
-import { startEtcd } from '../systems/etcd.ts';
-import { startKvrocks } from '../systems/kvrocks.ts';
 import { stopStarted, versionOf } from '../systems/processes.ts';
-import { redisVersion, startRedis } from '../systems/redis.ts';
-import type { Starter, System, SystemName } from '../systems/system.ts';
+import { redisVersion } from '../systems/redis.ts';
+import { startersOf } from '../systems/starters.ts';
+import type { System, SystemName } from '../systems/system.ts';
 import { cpuMsOf, cpuMsOfEach, cpuTime, threadTimes, untilQuiet } from '../systems/usage.ts';
 import { chart } from './chart.ts';
 import { readOptions } from './options.ts';
@@ -44,13 +42,7 @@ const options = readOptions();
 /** The longest wait for background work in a quick run, after a round and after an unmeasured job. */
 const quietMsMax = { round: 1000, unmeasured: 2000 };
 
-const starters: Readonly<Record<SystemName, Starter>> = {
-  dure: startDure,
-  before: (start) => startBefore(start, options.before!),
-  redis: startRedis,
-  kvrocks: startKvrocks,
-  etcd: startEtcd,
-};
+const starters = startersOf(options.before);
 
 /** The hardware and the versions, which are saved with the results. */
 const machine = {

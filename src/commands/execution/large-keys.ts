@@ -5,7 +5,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import { LARGE_BYTES } from '../../node/api/large-values.ts';
-import { type RespValue } from '../../resp/value.ts';
+import type { RespValue } from '../../resp/value.ts';
 import { replyBytes } from '../monitoring/call-size.ts';
 import type { Call, CommandContext } from '../table/command.ts';
 

@@ -56,6 +56,10 @@ export class PipelineOrder {
     return this.#queue.length - this.#queueAt + this.#postponed.size;
   }
 
+  get running(): number {
+    return this.#active.length;
+  }
+
   /** Starts a command, or queues it until it can start. */
   enter(command: Footprint): void {
     if (this.#queueAt === this.#queue.length && this.#mayActivate(command)) this.#activate(command);

@@ -17,7 +17,7 @@ import type { WatchedKey } from '../transactions/codec.ts';
 import type { BarrierQueue } from './barrier-queue.ts';
 import { ConnectionGate } from './connection-gate.ts';
 import { type OptionVariant, variantWith } from './option-variants.ts';
-import { type Footprint } from './order-rules.ts';
+import type { Footprint } from './order-rules.ts';
 import { PipelineOrder } from './pipeline-order.ts';
 import { QueuedCommands } from './queued-commands.ts';
 import type { Subscriptions } from './subscriptions.ts';

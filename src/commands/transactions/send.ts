@@ -6,7 +6,7 @@
 
 import type { ByteString } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { type RequestOptions } from '../../node/api/api.ts';
+import type { RequestOptions } from '../../node/api/api.ts';
 import type { ReadOptions } from '../../node/api/large-values.ts';
 import { isSamePolicy } from '../../policy/policy.ts';
 import type { RespValue } from '../../resp/value.ts';
@@ -189,14 +189,15 @@ function executeSequentially([call, ...others]: readonly Call[], then: () => voi
 /**
  * Returns true if a read of one logged key must run as a transaction, which is always one request. Its handler would read the row,
  * and then perhaps a large value, and later commands would have to wait for that. So the handler runs only if there are none, or if
- * a read barrier lets it end at once.
+ * it can end at once: behind a read barrier, or on a single node that runs no other command of the connection.
  */
 export function isSentAsRead(call: Call): boolean {
   const { command, keys, group, optionsAfterBarrier, session } = call;
   if (!command.readsValue || keys.length !== 1 || group < 0 || call.waitsFor === 'all') return false;
   // The calls of `dure/client` are unrelated, and it does not wait for DURE.GET.
   if (session.isDureClient && command.fullName === 'dure.get') return false;
-  return optionsAfterBarrier === undefined ? !call.isAlone : optionsAfterBarrier.barrier === undefined;
+  if (optionsAfterBarrier !== undefined) return optionsAfterBarrier.barrier === undefined;
+  return !call.isAlone && (call.node.table.members.length > 1 || session.pipeline.running > 1);
 }
 
 const readOptions = variantWith({ isReadOnly: true, prefersReplica: true });

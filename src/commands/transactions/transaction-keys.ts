@@ -28,7 +28,7 @@ import type { ChunkedString } from '../../rows/chunked-string.ts';
 import { KIND_TOMBSTONE, type RowBody, rowOfBody } from '../../rows/row.ts';
 import { checkBitfield } from '../bitmaps/increments.ts';
 import { KEY_EVENT, type OutboxMessage } from '../execution/outbox.ts';
-import { type Statistics } from '../monitoring/statistics.ts';
+import type { Statistics } from '../monitoring/statistics.ts';
 import { isAddition } from './additions.ts';
 import type { FixedInputs } from './fixed-inputs.ts';
 

@@ -4,6 +4,7 @@
  */
 
 import type { CodedError } from '../../base/errors.ts';
+import type { MovingKeys } from '../../policy/moving-keys.ts';
 import type { Policy } from '../../policy/policy.ts';
 import type { Plan } from '../../quorum/plan.ts';
 import type { RowKey } from '../../rows/key.ts';
@@ -16,6 +17,7 @@ import type { TransactionTable } from '../execution/transactions/transaction-tab
 import type { Fallback } from './fallback.ts';
 
 export interface LoggedLane extends ExecutionLane {
+  readonly node: ExecutionLane['node'] & { readonly policies: { readonly moving: MovingKeys } };
   readonly admission: Admission;
   readonly large: LargeRequests;
   readonly transactions: TransactionTable;
