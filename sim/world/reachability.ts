@@ -11,7 +11,7 @@ import type { Micros, Schedule } from './schedule.ts';
 const sampleIntervalUs = 25_000;
 /** A node that needs this long for an input, or a link for a frame, is as good as unreachable for a request that cannot wait. */
 const lateUs = 350_000;
-/** The search for a detour lasts 250 ms, and its probe and the echo cross four links. */
+/** The search for a detour lasts 250 ms, and its probe and the echo cross four links and the nodes between them. */
 const detourLateUs = 250_000 / 4;
 /** A node that lost data has polled the other members once it has reached them all for this long. */
 const recoveryUs = 2_000_000;
@@ -91,7 +91,9 @@ export class Reachability {
     // A starved process may run only between two samples.
     const isRunning = (machine: Machine): boolean => hasRun(machine, this.#sampledAt);
     const running = maskOf(machines, isRunning);
-    const prompt = maskOf(machines, (one) => hasRun(one, now - lateUs) && one.busyUntil - now < lateUs);
+    const answeringWithin = (us: Micros): number =>
+      maskOf(machines, (one) => hasRun(one, now - us) && one.busyUntil - now < us);
+    const [prompt, swift] = [answeringWithin(lateUs), answeringWithin(detourLateUs)];
     const present = maskOf(machines, ({ state }) => state === 'present');
     const linksOf = (test: (from: number, to: number) => boolean): number[] =>
       machines.map((a) =>
@@ -105,7 +107,7 @@ export class Reachability {
       const { index } = machine;
       this.health.sample(machine, this.#sampledAt, now);
       const direct = hasBit(prompt, index) ? fast[index]! & prompt : 0;
-      const near = direct | (neighborsOf(direct & quick[index]!, quick) & prompt);
+      const near = direct | (neighborsOf(direct & quick[index]! & swift, quick) & swift);
       // A node's own absence is no evidence about the others, so it then has the links that it could open.
       const first = isRunning(machine)
         ? open[index]!
