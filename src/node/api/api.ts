@@ -82,6 +82,8 @@ export interface RequestOptions {
   readonly commandCount?: number;
   /** Requests with the same object, and with keys of one group, take effect in the order of their calls. */
   readonly order?: ConnectionOrder;
+  /** Set if the node has held the request since an earlier epoch, whose groups decide its `order`. */
+  readonly epoch?: number;
   /** A barrier that has passed, and that `joinBarrier` returned for this very read. The read then needs no leader. */
   readonly barrier?: ReadBarrier;
   /** When the read began to wait for a barrier, in monotonic milliseconds. That wait counts towards its timeout. */

@@ -4,10 +4,11 @@
 export class ConnectionOrder {
   /** The latest unanswered request for each group. */
   readonly latest: (object | undefined)[] = [];
-  /** The epoch whose groups index `latest`. */
+  /** The epoch in which those were made. */
   epoch = 0;
-  /** The requests that wait until those of that epoch are answered. */
+  /** The requests that wait until those of that epoch are answered, and the epoch of the first. */
   later: object[] = [];
+  laterEpoch = 0;
   /** The number of unanswered requests, without `later`, and of the writes among them. */
   requests = 0;
   writes = 0;

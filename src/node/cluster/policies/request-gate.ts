@@ -13,7 +13,7 @@ import type { KeyWait } from '../../api/key-wait.ts';
 import type { PoliciesContext } from './dependencies.ts';
 import type { Policies } from './policies.ts';
 
-type GateContext = Pick<PoliciesContext, 'now' | 'limits' | 'inFlight' | 'n'>;
+type GateContext = Pick<PoliciesContext, 'now' | 'limits' | 'inFlight' | 'n' | 'topology'>;
 
 /** The callback of any request. */
 type Done<Result extends unknown[]> = (error: CodedError | undefined, ...result: Result) => void;
@@ -119,17 +119,17 @@ export class RequestGate {
   ): void {
     const { now, limits, inFlight } = this.#context;
     const { order, timeoutMs } = options;
+    const { epoch } = this.#context.topology;
     const deadline = now() + (timeoutMs ?? timeoutsMax * limits.requestTimeoutMs);
     const request: HeldRequest = {
       key,
       options,
       deadline,
       wasOrdered: this.#isOrdered(key, options),
-      start: () =>
-        run(
-          timeoutMs === undefined ? options : { ...options, timeoutMs: Math.max(0, deadline - now()) },
-          done,
-        ),
+      start: () => {
+        const own = this.#context.topology.epoch === epoch ? options : { epoch, ...options };
+        run(timeoutMs === undefined ? own : { ...own, timeoutMs: Math.max(0, deadline - now()) }, done);
+      },
       fail: ([code, text]) =>
         done(new CodedError(code, verb === 'read' ? 'none' : 'fail', `${text}; nothing was done`), ...none),
     };

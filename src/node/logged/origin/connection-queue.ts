@@ -3,7 +3,8 @@
  * attempt names its predecessor, which the leader executes first. Requests for different groups are not ordered.
  *
  * A new epoch may renumber the groups and move keys between them, so two requests for one key could end up in different lists.
- * The requests of a later epoch therefore wait in `ConnectionOrder.later` until all earlier ones are answered.
+ * The requests of a later epoch therefore wait in `ConnectionOrder.later` until all earlier ones are answered. And requests that
+ * get their places only after their own epoch all join one list, because their caller relies on the groups as they were.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -31,15 +32,16 @@ export function waitsForEpoch(request: QueuedRequest, epoch: number): boolean {
   const { order } = request.options;
   if (order?.requests === 0) order.epoch = epoch;
   if (order === undefined || order.epoch === epoch) return false;
-  order.later.push(request);
+  if (order.later.push(request) === 1) order.laterEpoch = epoch;
   return true;
 }
 
 /** Appends a request to one of its connection's lists. */
-export function joinConnection(request: QueuedRequest, sequence: number): void {
+export function joinConnection(request: QueuedRequest, ownSequence: number): void {
   const { order } = request.options;
   if (order === undefined) return;
   assert(request.sequence < 0, 'a request joins one list');
+  const sequence = order.epoch === request.table.environment.context.topology.epoch ? ownSequence : 0;
   request.sequence = sequence;
   request.previous = order.latest[sequence] as QueuedRequest | undefined;
   if (request.previous !== undefined) request.previous.next = request;
@@ -65,7 +67,7 @@ export function leaveConnection(request: QueuedRequest): void {
   if (order.requests > 0 || order.later.length === 0) return;
   // The requests of the new epoch are dispatched at the end of the iteration. If one were dispatched and failed here, its
   // callback could submit a new request, which would overtake the others.
-  order.epoch = table.environment.context.topology.epoch;
+  order.epoch = order.laterEpoch;
   for (const later of order.later.splice(0) as QueuedRequest[]) {
     if (later.phase !== 'waiting') continue;
     later.place();

@@ -92,7 +92,7 @@ export class Router {
     options.releaseBudget?.();
     if (this.#sharedWrites.add(lane, operation, options, done)) return;
     const request = new ClientRequest(this.#origin, lane, operation, options, done, deadline);
-    if (!waitsForEpoch(request, this.#environment.context.topology.epoch)) {
+    if (!waitsForEpoch(request, options.epoch ?? this.#environment.context.topology.epoch)) {
       request.place();
       request.dispatchAlone();
     }

@@ -216,8 +216,8 @@ export class SharedWrites implements Scheduled {
   }
 }
 
-function isPlainWrite(operation: Operation, { timeoutMs, policy }: ReadOptions): boolean {
+function isPlainWrite(operation: Operation, { timeoutMs, policy, epoch }: ReadOptions): boolean {
   const isSmallString =
     operation.body?.kind === KIND_STRING && bytesOfWrite(operation as WriteOperation) <= writeBytesMax;
-  return isSmallString && timeoutMs === undefined && policy === undefined;
+  return isSmallString && (timeoutMs ?? policy ?? epoch) === undefined;
 }

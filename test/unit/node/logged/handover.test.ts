@@ -267,3 +267,50 @@ describe('requests that wait for those of an earlier epoch', () => {
     assert.equal(cluster.mustRead('n4', 'key'), '3');
   });
 });
+
+describe('two writes of a pipeline keep their order if the first key leaves their group', () => {
+  for (const isBehindOther of [false, true])
+    it(
+      isBehindOther ? 'while they wait for a request of an earlier epoch' : 'while they share a request',
+      () => {
+        const { cluster, keys } = copying();
+        const stayerOf = (group: unknown) => keys.find(({ from, to }) => from === group && to === undefined);
+        const moving = keys.find(({ from, to }) => to !== undefined && stayerOf(from) !== undefined)!;
+        const staying = stayerOf(moving.from)!;
+        const origin = cluster.ids.find(
+          (id) => ![moving.from, moving.to!].some(({ members }) => members.includes(id)),
+        )!;
+        const ordered = { ...REQUEST_DEFAULTS, order: new ConnectionOrder() };
+        assert.equal(cluster.mustRead(origin, staying.key), undefined);
+        const leader = leaderOf(cluster, staying.key)!;
+        const step = (): void => {
+          if (deliverOne(cluster)) return;
+          cluster.advanceClocks(5);
+          for (const id of cluster.ids) cluster.node(id).tick();
+        };
+        const hasSwitched = (id: string): boolean => cluster.node(id).topology.phase !== 'copy';
+        for (let steps = 0; !cluster.ids.some(hasSwitched) && steps < 10_000; steps++) step();
+        assert.ok(!hasSwitched(origin));
+        cluster.hold(origin, leader);
+        if (isBehindOther) {
+          cluster.node(origin).read(staying.key, ordered, assert.ifError);
+          // The read counts as made before `copy`.
+          ordered.order.epoch--;
+        }
+        const [first, second] = [moving, staying].map(({ key }) => cluster.write(origin, key, 'v', ordered));
+        cluster.endIteration(origin);
+        advanceUntil(cluster, () => hasSwitched(origin) && hasSwitched(leader));
+        assert.ok(!first!.isDone);
+        cluster.releaseAll();
+        const isExecuted = (id: string): boolean =>
+          cluster.node(id).groups.unapplied.includes(rowKeyOf(staying.key)) ||
+          cluster.stored(id, staying.key) !== undefined;
+        for (let steps = 0; !first!.isDone && steps < 10_000; steps++) {
+          assert.ok(!cluster.ids.some(isExecuted), 'the second write has not overtaken the first');
+          step();
+        }
+        advanceUntil(cluster, () => second!.isDone);
+        assert.deepEqual([first!.error, second!.error], [undefined, undefined]);
+      },
+    );
+});
