@@ -8,7 +8,8 @@
  *
  * - for a read or blind write of one key, without a prompt path from its node, directly or through one other;
  * - for any other request, down: shut down, or without any path for a sustained time. While one replica is down, another that has
- *   lost data counts too, because it may not vote before it has polled that one.
+ *   lost data counts too, because it may not vote before it has polled that one. So do all that have lost data if they are a
+ *   majority, because their group then waits for an operator.
  *
  * For a read, a replica with a full or failed disk counts as well, since reads must go on while no leader can be elected.
  *
@@ -180,12 +181,13 @@ export class FallbackMonitor {
         : reachability.wasDown(origin.index, index, since),
     );
     const isOneDown = machines.some(({ index }) => reachability.wasDown(origin.index, index, since));
+    const recovering = machines.filter(({ index }) => health.had(index, ['recovering'], since));
     return machines
       .filter(
         (machine) =>
           lost.includes(machine) ||
           ((kind === 'get' || kind === 'snapshot') && health.had(machine.index, ['unwritable'], since)) ||
-          (isOneDown && health.had(machine.index, ['recovering'], since)),
+          ((isOneDown || 2 * recovering.length > machines.length) && recovering.includes(machine)),
       )
       .map(({ id }) => id);
   }
