@@ -211,12 +211,15 @@ export class StateChanges {
       () => `→ change ${change.number}: ${outcome} ${error ?? `missed [${change.missed}]`}`,
     );
     if (outcome !== 'ok' || (change.kind !== 'reset-password' && change.kind !== 'delete-user')) return;
+    const { present, topology } = this.#client.cluster;
+    // A removed process may be the only one that runs later, and its topology would then pass for the latest.
+    const removed = new Set(present.filter(({ id }) => topology?.has(id) === false).map(({ node }) => node));
     for (const delayUs of [0, this.#random.below(1_000_000), this.#random.below(5_000_000)])
-      schedule.after(delayUs, () => this.#logIn(change));
+      schedule.after(delayUs, () => this.#logIn(change, removed));
   }
 
   /** Tries at each node a password that the change has revoked, because it was set before that change was sent. */
-  #logIn(revocation: Change): void {
+  #logIn(revocation: Change, removed: ReadonlySet<unknown>): void {
     const { cluster } = this.#client;
     const revoked = this.#changes.findLast(
       ({ kind, outcome, answeredAt }) =>
@@ -227,7 +230,7 @@ export class StateChanges {
       const done = ([reply]: readonly Reply[]): void => {
         const isExcused = revocation.missed.includes(machine.id) || machine.lostDataAt >= revocation.sentAt;
         // A node that has just left is no member, and refuses requests until its process exits.
-        const isMember = cluster.topology?.has(machine.id) === true;
+        const isMember = cluster.topology?.has(machine.id) === true && !removed.has(machine.node);
         if (reply === 'OK' && isMember && !isExcused && !this.#monitor.isExcused)
           this.#report(
             `${machine.id} accepts password ${revoked.number}, although ${describe(revocation)} did not miss it`,
