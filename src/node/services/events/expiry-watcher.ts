@@ -20,7 +20,7 @@ import { ExpiryBacklog, type NotifyExpiry } from './expiry-backlog.ts';
 
 /** Interval between checks for due keys. */
 const checkIntervalMs = 100;
-/** A row that arrives this multiple of `limits.silenceMaxMs` after its expiry is left to the replicas that had it. */
+/** A row that arrives this multiple of `limits.silenceMaxMs` after its expiry is left to the replicas that had it, unless the feed lacks its DEL. */
 const lateSilences = 3;
 /** The backlog takes this many times as many keys as are tracked. */
 const backlogShare = 4;
@@ -111,7 +111,7 @@ export class ExpiryWatcher {
     for (const rowKey of this.#changed) {
       const row = readableRowOf(this.#context.replica, rowKey);
       if (this.backlog.isFull) this.#track(rowKey, row, since);
-      else this.#notice(rowKey, row, since);
+      else this.#notice(rowKey, row, since, since);
     }
     this.#changed.clear();
     if (isClockSkewed) return;
@@ -188,12 +188,15 @@ export class ExpiryWatcher {
     });
   }
 
-  /** Tracks a row, or passes on a past expiry that the change feed lacks. Its record would have left a tombstone. */
-  #notice(rowKey: RowKey, row: Row | undefined, since: number): void {
+  /**
+   * Tracks a row, or passes on a past expiry that the change feed lacks. Its record would have left a tombstone.
+   * @param lateBefore no replica may have tracked an earlier expiry, as if its write was committed long after it was sent
+   */
+  #notice(rowKey: RowKey, row: Row | undefined, since: number, lateBefore = 0): void {
     this.#track(rowKey, row, since);
     const expireAt = row === undefined || isTombstone(row) ? 0 : keyExpiryOf(row);
     const isPublished = expireAt < this.#publishedUntil && !this.#changed.has(rowKey);
-    if (expireAt === 0 || (expireAt > this.#since && !isPublished)) return;
+    if (expireAt === 0 || (expireAt > this.#since && expireAt >= lateBefore && !isPublished)) return;
     if (!this.#context.policies.isInFeed(rowKeyUserKey(rowKey))) return;
     this.#times.delete(rowKey);
     if (this.backlog.expiryOf(rowKey) !== undefined) return;

@@ -5,6 +5,7 @@ import { it } from 'node:test';
 import { bytesOf } from '../../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../../src/node/api/events.ts';
 import { ExpiryBacklog } from '../../../../src/node/services/events/expiry-backlog.ts';
+import { KIND_STRING } from '../../../../src/rows/row.ts';
 import { clusterWithClient } from '../../../support/pumped-commands.ts';
 import { freeze } from '../../../support/pumped-faults.ts';
 
@@ -40,4 +41,19 @@ it('a replica that restarts as a key expires does not take the event from its pe
   cluster.restart('n2');
   cluster.advance(10_000, 50);
   assert.equal(subscriber.client.messages.length, 1);
+});
+
+it('a key that is written long after its expiry gets its record', () => {
+  const { cluster, client } = clusterWithClient('n1');
+  client.askAndWait('DURE.CHANGES ENABLE');
+  cluster.advance(10_000, 50);
+  const node = cluster.node('n1');
+  node.write(
+    'late',
+    { kind: KIND_STRING, value: bytesOf('1'), expireAt: node.wall() - 8000 },
+    {},
+    assert.ifError,
+  );
+  cluster.advance(10_000, 50);
+  assert.deepEqual(client.askAndWait('XRANGE __changes__ - +').match(/(?<="name":")\w+/g), ['SET', 'DEL']);
 });
