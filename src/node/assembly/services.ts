@@ -410,6 +410,7 @@ export class Services {
       mayEvict: () => this.#mayDelete,
       notify: (key) => this.events.publish(key, 'evicted'),
       flush: (done) => clusterLane.keyspace.flushes.flush({}, done, undefined),
+      needsExpiredRows: () => this.events.needsExpiredRows,
       onSwept: (entries) => this.abandoned.onScanned(entries),
       wake,
     });

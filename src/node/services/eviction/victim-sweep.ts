@@ -80,6 +80,8 @@ export interface SweepDependencies {
   readonly storage: Pick<Storage, 'range'>;
   readonly policies: Policies;
   readonly random: Random;
+  /** See `KeyEvents.needsExpiredRows`. */
+  readonly needsExpiredRows: () => boolean;
   /** Receives the row headers of every page. */
   readonly onSwept: (entries: readonly StorageEntry[]) => void;
 }
@@ -93,7 +95,7 @@ export class VictimSweep {
   readonly #storage: Pick<Storage, 'range'>;
   readonly #policies: Policies;
   readonly #random: Random;
-  readonly #onSwept: SweepDependencies['onSwept'];
+  readonly #deps: SweepDependencies;
   readonly #cursor: SweepCursor;
   isReading = false;
   #keysOfPass = 0;
@@ -104,8 +106,9 @@ export class VictimSweep {
   /** The last key of the previous page, whose parts may continue on the next. */
   #open: Victim | undefined = undefined;
 
-  constructor({ context, storage, policies, random, onSwept }: SweepDependencies) {
-    this.#onSwept = onSwept;
+  constructor(deps: SweepDependencies) {
+    const { context, storage, policies, random } = deps;
+    this.#deps = deps;
     this.#context = context;
     this.#storage = storage;
     this.#policies = policies;
@@ -145,7 +148,8 @@ export class VictimSweep {
     const { replica, plans, links, now, wall } = this.#context;
     const ended = this.#cursor.advance(entries);
     const endsPass = ended === 'pass';
-    const expiredBefore = links.isClockConfirmed(now(), wall()) ? wall() - EXPIRED_UNDER_PRESSURE_MS : 0;
+    const mayExpire = links.isClockConfirmed(now(), wall()) && !this.#deps.needsExpiredRows();
+    const expiredBefore = mayExpire ? wall() - EXPIRED_UNDER_PRESSURE_MS : 0;
     const tombstones: StorageEntry[] = [];
     const deadValues: StorageEntry[] = [];
     const ranked: Victim[] = this.#open === undefined ? [] : [this.#open];
@@ -167,7 +171,7 @@ export class VictimSweep {
     }
     if (ended !== 'page') this.#open = undefined;
     else if (this.#open !== undefined) ranked.pop();
-    this.#onSwept(entries);
+    this.#deps.onSwept(entries);
     this.tombstoneShare += (tombstones.length / Math.max(1, entries.length) - this.tombstoneShare) / 8;
     const valuesFreed = replica.cleaner.cleanUp(deadValues, expiredBefore);
     this.#choose(ranked, valuesFreed > (entries.length - tombstones.length) * deadShareMin, endsPass);

@@ -5,6 +5,7 @@ import { it } from 'node:test';
 import { bytesOf } from '../../../../src/base/bytes.ts';
 import { EVENTS_METADATA_KEY } from '../../../../src/node/api/events.ts';
 import { ExpiryBacklog } from '../../../../src/node/services/events/expiry-backlog.ts';
+import { ExpiryWatcher } from '../../../../src/node/services/events/expiry-watcher.ts';
 import { KIND_STRING } from '../../../../src/rows/row.ts';
 import { clusterWithClient } from '../../../support/pumped-commands.ts';
 import { freeze } from '../../../support/pumped-faults.ts';
@@ -56,4 +57,21 @@ it('a key that is written long after its expiry gets its record', () => {
   );
   cluster.advance(10_000, 50);
   assert.deepEqual(client.askAndWait('XRANGE __changes__ - +').match(/(?<="name":")\w+/g), ['SET', 'DEL']);
+});
+
+it('a node that is short of room keeps an expired key until it has scanned for those that the feed lacks', (t) => {
+  const sizeLimit = { bytesMax: 100_000, policy: 'volatile-random' } as const;
+  const { cluster, client } = clusterWithClient('n1', { nodes: 1, replicas: 1, sizeLimit });
+  client.askAndWait(['SET', 'large', new Uint8Array(60_000)]);
+  client.askAndWait('DURE.CHANGES ENABLE');
+  client.askAndWait('SET brief 1 PX 500');
+  cluster.advance(100, 20);
+  cluster.kill('n1');
+  cluster.advance(3000, 50);
+  const delayed = t.mock.method(ExpiryWatcher.prototype, 'tick', () => {});
+  cluster.restart('n1');
+  cluster.advance(3000, 20);
+  delayed.mock.restore();
+  cluster.advance(3000, 20);
+  assert.match(cluster.client('n1').askAndWait('XRANGE __changes__ - +'), /"name":"DEL"/);
 });
