@@ -155,7 +155,7 @@ export class Services {
       context: tombstones,
       storage,
       // The sweep must not remove an expired key before the change feed has found it.
-      isClockConfirmed: () => isClockConfirmed() && !this.events.needsExpiredRows,
+      isClockConfirmed: () => isClockConfirmed() && !this.events.needsExpiredRows(),
       isUnderPressure: () => this.evictor.isUnderPressure,
       rowDamaged: damaged,
       onSwept: (entries, isScrub) => {
@@ -410,7 +410,7 @@ export class Services {
       mayEvict: () => this.#mayDelete,
       notify: (key) => this.events.publish(key, 'evicted'),
       flush: (done) => clusterLane.keyspace.flushes.flush({}, done, undefined),
-      needsExpiredRows: () => this.events.needsExpiredRows,
+      needsExpiredRows: () => this.events.needsExpiredRows(),
       onSwept: (entries) => this.abandoned.onScanned(entries),
       wake,
     });
@@ -527,7 +527,7 @@ export class Services {
       hintsClosedUpToOf: (member) => this.reporter.hintsClosedUpToOf(member),
       isReady: (partition) => clusterLane.node.readiness.isAuthoritativeFor(partition),
       isClockConfirmed,
-      needsExpiredRows: () => this.events.needsExpiredRows,
+      needsExpiredRows: () => this.events.needsExpiredRows(),
       hasManyTombstones: () => this.hasManyTombstones,
     });
   }

@@ -100,25 +100,34 @@ export class ExpiryWatcher {
     this.backlog.tick(now, isClockSkewed);
   }
 
-  #check(now: number, isClockSkewed: boolean): void {
-    this.#checkAt = now + checkIntervalMs;
-    const wall = this.#context.wall();
-    const lateMs = lateSilences * this.#context.limits.silenceMaxMs;
-    // The clock may have been ahead at startup.
-    this.#since = Math.min(this.#since, wall);
+  /** Looks at the rows that have changed. Call it before an expired row is removed, which would hide its expiry. */
+  noticeChanges(): void {
+    if (this.#changed.size === 0) return;
     // Anti-entropy and rebalancing also deliver rows that expired long ago.
-    const since = isClockSkewed ? 0 : wall - lateMs;
+    const since = this.#isClockSkewed() ? 0 : this.#context.wall() - this.#lateMs;
     for (const rowKey of this.#changed) {
       const row = readableRowOf(this.#context.replica, rowKey);
       if (this.backlog.isFull) this.#track(rowKey, row, since);
       else this.#notice(rowKey, row, since, since);
     }
     this.#changed.clear();
+  }
+
+  get #lateMs(): number {
+    return lateSilences * this.#context.limits.silenceMaxMs;
+  }
+
+  #check(now: number, isClockSkewed: boolean): void {
+    this.#checkAt = now + checkIntervalMs;
+    const wall = this.#context.wall();
+    // The clock may have been ahead at startup.
+    this.#since = Math.min(this.#since, wall);
+    this.noticeChanges();
     if (isClockSkewed) return;
     this.#findDue(wall);
     // A scan may still find keys that have been reported, and a full backlog leaves some among the tracked ones.
     if (now < this.#forgetAt || this.#scanFrom !== undefined || this.#soonest <= wall) return;
-    this.#forgetAt = now + 2 * lateMs;
+    this.#forgetAt = now + 2 * this.#lateMs;
     this.backlog.forgetReported();
   }
 

@@ -103,8 +103,12 @@ export class KeyEvents implements FamilyHandler {
     );
   }
 
-  /** True while the change feed may lack the expiry of a stored key that this node has yet to find. Such a row must stay. */
-  get needsExpiredRows(): boolean {
+  /**
+   * Call it before expired rows are removed. Returns true while the change feed may lack the expiry of a stored key that this node has
+   * yet to find. Such a row must stay.
+   */
+  needsExpiredRows(): boolean {
+    this.#expiry?.noticeChanges();
     return this.#deps.policies.feed.isOn && this.#expiry?.hasScanned !== true;
   }
 

@@ -44,20 +44,30 @@ it('a replica that restarts as a key expires does not take the event from its pe
   assert.equal(subscriber.client.messages.length, 1);
 });
 
-it('a key that is written long after its expiry gets its record', () => {
-  const { cluster, client } = clusterWithClient('n1');
-  client.askAndWait('DURE.CHANGES ENABLE');
-  cluster.advance(10_000, 50);
-  const node = cluster.node('n1');
-  node.write(
-    'late',
-    { kind: KIND_STRING, value: bytesOf('1'), expireAt: node.wall() - 8000 },
-    {},
-    assert.ifError,
-  );
-  cluster.advance(10_000, 50);
-  assert.deepEqual(client.askAndWait('XRANGE __changes__ - +').match(/(?<="name":")\w+/g), ['SET', 'DEL']);
-});
+for (const [name, bytesMax] of [
+  ['', 0],
+  [', although its node is short of room', 100_000],
+] as const)
+  it(`a key that is written long after its expiry gets its record${name}`, () => {
+    const sizeLimit = { bytesMax, policy: 'volatile-random' } as const;
+    const { cluster, client } = clusterWithClient('n1', { nodes: 1, replicas: 1, sizeLimit });
+    client.askAndWait(['SET', 'large', new Uint8Array(60_000)]);
+    client.askAndWait('DURE.CHANGES ENABLE');
+    cluster.advance(10_000, 50);
+    const node = cluster.node('n1');
+    // The sweeps and the watcher take turns at every offset.
+    for (let number = 0; number < 25; number++) {
+      node.write(
+        `late${number}`,
+        { kind: KIND_STRING, value: bytesOf('1'), expireAt: node.wall() - 8000 },
+        {},
+        assert.ifError,
+      );
+      cluster.advance(5);
+    }
+    cluster.advance(10_000, 50);
+    assert.equal(client.askAndWait('XRANGE __changes__ - +').match(/"name":"DEL"/g)?.length, 25);
+  });
 
 it('a node that is short of room keeps an expired key until it has scanned for those that the feed lacks', (t) => {
   const sizeLimit = { bytesMax: 100_000, policy: 'volatile-random' } as const;
