@@ -4,7 +4,8 @@
  *
  * A new epoch may renumber the groups and move keys between them, so two requests for one key could end up in different lists.
  * The requests of a later epoch therefore wait in `ConnectionOrder.later` until all earlier ones are answered. And requests that
- * get their places only after their own epoch all join one list, because their caller relies on the groups as they were.
+ * get their places only after their own epoch all join list 0, because their caller relies on the groups as they were. They too
+ * wait until the other lists are empty.
  */
 
 import { assert } from '../../../base/assert.ts';
@@ -31,7 +32,10 @@ export interface QueuedRequest extends KeyedRequest {
 export function waitsForEpoch(request: QueuedRequest, epoch: number): boolean {
   const { order } = request.options;
   if (order?.requests === 0) order.epoch = epoch;
-  if (order === undefined || order.epoch === epoch) return false;
+  if (order === undefined) return false;
+  const isOutdated = epoch !== request.table.environment.context.topology.epoch;
+  const mayOvertake = isOutdated && order.latest.some((last, list) => list > 0 && last !== undefined);
+  if (order.epoch === epoch && order.later.length === 0 && !mayOvertake) return false;
   if (order.later.push(request) === 1) order.laterEpoch = epoch;
   return true;
 }

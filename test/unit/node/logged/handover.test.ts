@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { REQUEST_DEFAULTS } from '../../../../src/node/api/api.ts';
 import { ConnectionOrder } from '../../../../src/node/api/connection-order.ts';
 import { Overlay } from '../../../../src/node/logged/leader/overlay.ts';
+import { MovingKeys } from '../../../../src/policy/moving-keys.ts';
 import { slotOf, WIDE_SLOT } from '../../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { forceRemove } from '../../../../src/topology/changes.ts';
@@ -247,6 +248,30 @@ describe('a read between two writes of a pipeline', () => {
 });
 
 describe('requests that wait for those of an earlier epoch', () => {
+  it('include those that a change of policy has held since then', () => {
+    const cluster = new MovingPartitionCluster(1, options);
+    cluster.advance(200);
+    elect(cluster, 'n1', 'a');
+    const [client, other] = [new PumpedClient(cluster, 'n2'), new PumpedClient(cluster, 'n3')];
+    client.askAndWait('SET a 0');
+    other.askAndWait(['SET', 'big', new Uint8Array(900_000)]);
+    cluster.advance(100);
+    // The first SET will wait until the client has read this large reply.
+    client.askAndWait('INCR n', 'GET big');
+    const { link } = client.client.session;
+    link.hasRoom = () => false;
+    other.send('DURE.POLICY SET job: PA/EL');
+    const { policies } = cluster.node('n2').groups.environment.context;
+    while (policies.moving === MovingKeys.NONE) cluster.hop();
+    const answers = client.sendAll(['SET a first', 'GET job:x', 'SET a second']);
+    cluster.learn(2);
+    cluster.advance(20);
+    link.hasRoom = () => true;
+    cluster.advance(500, 5);
+    assert.deepEqual(answers.map(shown), ['+OK|', '$-1|', '+OK|']);
+    assert.equal(other.askAndWait('GET a'), '$6|second|');
+  });
+
   it("are not overtaken by a request that the first one's failure triggers", () => {
     const cluster = new MovingPartitionCluster(1, options);
     elect(cluster, 'n1', 'key');
