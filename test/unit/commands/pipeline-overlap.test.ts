@@ -263,11 +263,18 @@ describe('large replies behind a write', () => {
     // The writes take the budget while the leader's answer is on its way.
     for (let count = 0; count < 100 && cluster.endIterations(); count++);
     cluster.advance(500, 20);
-    return { cluster, other, answers };
+    return { cluster, client, other, answers };
   }
 
   it('that a client does not read hold up no change of policy', () => {
     const { other } = stalled(['INCR n']);
+    assert.match(other.askAndWait('DURE.POLICY SET job: PA/EL'), /acknowledged.*missed\|\*0\|$/);
+  });
+
+  it('that a client does not read hold up no change of policy, although it sends more writes', () => {
+    const { cluster, client, other } = stalled([]);
+    client.sendChunk(['INCR n', 'INCR n']);
+    cluster.advance(100, 20);
     assert.match(other.askAndWait('DURE.POLICY SET job: PA/EL'), /acknowledged.*missed\|\*0\|$/);
   });
 

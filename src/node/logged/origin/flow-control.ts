@@ -41,9 +41,14 @@ export function waitsForTurn(request: QueuedRequest, now: number): boolean {
  */
 function awaitClient(request: QueuedRequest, now: number): void {
   const { policies, limits } = request.lane.node;
-  for (let each: QueuedRequest | undefined = request; each !== undefined; each = each.next)
+  const isChanging = policies.moving !== MovingKeys.NONE;
+  for (let each: QueuedRequest | undefined = request; each !== undefined; each = each.next) {
     each.releaseBudget?.();
-  if (policies.moving === MovingKeys.NONE) request.prolong(now + limits.requestTimeoutMs);
+    if (!isChanging || each.phase !== 'waiting' || each.deadline < Number.POSITIVE_INFINITY) continue;
+    each.startTimeout(now);
+    each.table.watch(each);
+  }
+  if (!isChanging) request.prolong(now + limits.requestTimeoutMs);
   request.resumeAt = now + roomPollMs;
   request.table.watch(request);
 }
