@@ -1,7 +1,7 @@
 /**
  * P3: after healing, all replicas of a key converge. Hinted handoff and anti-entropy must achieve this
  * without reads, within the time limit of `sim/faults/recovery.ts`, and a read at R=N always does. A row that was
- * flushed, or that died before the tombstone horizon, counts as missing. All nodes have the same flush mark.
+ * flushed, or a row or value that died before the tombstone horizon, counts as missing. All nodes have the same flush mark.
  */
 
 import { compareTimestamps } from '../../src/rows/row.ts';

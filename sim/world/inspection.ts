@@ -1,6 +1,7 @@
 /** Reads the current contents of a cluster's disks for the oracles, without sending requests to any node. */
 
 import { type ByteString, equalBytes, readU48 } from '../../src/base/bytes.ts';
+import { withoutDead } from '../../src/causality/version-set.ts';
 import { Identity } from '../../src/node/cluster/identity/identity.ts';
 import { databaseOf } from '../../src/ring/databases.ts';
 import type { Table } from '../../src/ring/table.ts';
@@ -28,6 +29,8 @@ import {
   TIMESTAMP_NONE,
   type Timestamp,
 } from '../../src/rows/row.ts';
+import { isAliveIn, isSiblingsRow, rowOfVersions, versionsOfRow } from '../../src/rows/siblings.ts';
+import { Visibility } from '../../src/rows/visibility.ts';
 import type { Topology } from '../../src/topology/topology.ts';
 import { FLUSH_MARK_KEY, FLUSH_MARKS_KEY, formatTimestamp, HINT_PREFIX } from '../monitors/history.ts';
 import { keyOf } from '../plans/keys.ts';
@@ -255,6 +258,19 @@ export function isGone(
   );
 }
 
+/** Like `isGone`, for the values inside a row. A replica that has yet to collect an expired collection merges it into the key's next one. */
+function withoutGoneValues(row: Row, { rowKey, horizonMs, offsetMs }: KeyState): Row {
+  if (!isSiblingsRow(row)) return row;
+  const set = versionsOfRow(row);
+  const isAlive = isAliveIn(set.siblings, new Visibility(horizonMs - offsetMs));
+  // `isAlive` rejects every marker by its name, so all values are given an element's name.
+  const kept = withoutDead(
+    set,
+    (event, value) => event.time <= horizonMs && !isAlive({ event, value, name: '' }),
+  );
+  return kept === set ? row : rowOfVersions(rowKey, kept)!;
+}
+
 /**
  * Describes how the replicas of a key differ at wall time `wall`. Returns undefined if they are equal.
  * @param ignoreDamage ignore damaged rows, which cannot be repaired until a read detects them
@@ -271,7 +287,10 @@ export function differenceOf(
   );
   const damaged = !ignoreDamage && state.replicas.some((replica) => replica.damaged);
   const counted = rows.filter((_, i) => !(ignoreDamage && state.replicas[i]!.damaged));
-  if (!damaged && counted.every((row) => equalRows(row, counted[0], wall))) return undefined;
+  const areEqual = (all: readonly (Row | undefined)[]): boolean =>
+    all.every((row) => equalRows(row, all[0], wall));
+  if (!damaged && (areEqual(counted) || areEqual(counted.map((row) => row && withoutGoneValues(row, state)))))
+    return undefined;
   const held = state.replicas.map((replica, i) => {
     const row = rows[i];
     return `${replica.node} ${replica.damaged ? 'damaged' : row ? formatTimestamp(rowTimestamp(row)) : 'nothing'}`;
