@@ -14,9 +14,13 @@
  * The hysteresis prevents flapping. After a node is added, the load with one node fewer is the load that
  * exceeded 1.0, so it must fall by the width of the band before that node is removed. Two changes are also a
  * full cooldown apart, counted from the end of the first. Unknown load is never treated as low load.
+ *
+ * Clients that wait for one leader saturate every node that they use, however many nodes there are. The load of a node with
+ * such a *bottleneck* therefore counts as unknown, and the cluster grows only if a majority without one exceeds a target.
  */
 
 import { formatDuration, plural } from '../base/format.ts';
+import type { BottleneckCode } from '../node/api/status.ts';
 import { type Action, type Decision, type DecisionCode, DecisionLog } from './decision-log.ts';
 import {
   chooseNodeToRemove,
@@ -34,6 +38,11 @@ const entriesMax = 500;
 const bootstrapEpoch = 1;
 /** A change that failed to start is retried after this time, or after the cooldown if that is shorter. */
 const retryMs = 30_000;
+
+const bottleneckCauses: Readonly<Record<BottleneckCode, string>> = {
+  'wide-leader-saturated': 'run at the wide leader',
+  'slot-saturated': 'are for one slot, such as that of one key or queue',
+};
 
 /** The core of a `Decision`, without the observation's details. */
 interface Choice {
@@ -176,6 +185,12 @@ export class Controller {
       };
     const worst = worstOf(measures);
     if (worst !== undefined) return this.#decideGrow(now, count, worst, nodesMax);
+    const limited = nodes.find(({ bottleneck }) => bottleneck !== undefined);
+    if (limited?.bottleneck !== undefined) {
+      const cause = bottleneckCauses[limited.bottleneck];
+      const reason = `another node would not help: ${limited.id} is saturated, and most of its requests ${cause}; \`dure status\` has the remedy`;
+      return hold('bottleneck', reason, cause);
+    }
     if (measures.some(({ ratio }) => Number.isNaN(ratio))) {
       return hold('unknown', `too few nodes report their load: ${formatReportCounts(measures, count)}`);
     }

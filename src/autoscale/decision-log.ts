@@ -13,6 +13,7 @@ export type Action = 'grow' | 'shrink' | 'hold';
  * - `unknown`: no node reports the topology, or too few report their load.
  * - `under-way`, `cooling-down`: a change is in progress, or ended recently.
  * - `obstacle`: a change would block on an unreachable member.
+ * - `bottleneck`: one slot or the wide leader is the limit, so another node would not help.
  * - `in-band`: the cluster has the right size.
  * - `above`, `below`: the load is outside the band, but not yet for long enough.
  * - `at-ceiling`, `at-floor`: the maximum or minimum size prevents a change.
@@ -28,6 +29,7 @@ export type DecisionCode =
   | 'under-way'
   | 'cooling-down'
   | 'obstacle'
+  | 'bottleneck'
   | 'in-band'
   | 'above'
   | 'below'

@@ -6,6 +6,7 @@
  */
 
 import { formatBytes, formatCount } from '../base/format.ts';
+import type { BottleneckCode } from '../node/api/status.ts';
 import type { AutoscaleSettings } from './settings.ts';
 
 /** A node's load since the previous sample. Unknown values are undefined. */
@@ -20,6 +21,8 @@ export interface NodeLoad {
   readonly p99Ms: number | undefined;
   /** Bytes in storage. */
   readonly diskBytes: number | undefined;
+  /** Set if the node's clients wait for one leader. Another node would not relieve it, so only its `diskBytes` are measured. */
+  readonly bottleneck?: BottleneckCode | undefined;
 }
 
 /** A snapshot of the cluster. */
@@ -108,7 +111,8 @@ export function measuresOf(nodes: readonly NodeLoad[], settings: AutoscaleSettin
 
 function measureOf(nodes: readonly NodeLoad[], kind: MeasureKind, target: number): Measure {
   const { name, read, sum, spreads } = kind;
-  const values = nodes.map(read).filter((value) => value !== undefined);
+  const measured = nodes.filter(({ bottleneck }) => name === 'disk' || bottleneck === undefined);
+  const values = measured.map(read).filter((value) => value !== undefined);
   const nodesReporting = values.length;
   const value = nodesReporting === 0 ? Number.NaN : sum(values);
   const count = nodes.length;

@@ -6,6 +6,7 @@
  * uptime, so a delayed response does not distort rates.
  */
 
+import { BOTTLENECK_CODES, type BottleneckCode } from '../node/api/status.ts';
 import { machineOf } from '../ring/machines.ts';
 import type { NodeLoad } from './load.ts';
 
@@ -24,6 +25,7 @@ export interface Reading {
   /** The time during which clients waited for the node's capacity. */
   readonly saturatedSeconds: number | undefined;
   readonly storedBytes: number | undefined;
+  readonly bottleneck?: BottleneckCode;
   /** Command latency in seconds, by ascending bound; empty if not reported. */
   readonly latency: readonly Bucket[];
 }
@@ -42,6 +44,7 @@ const linePattern = /^([a-zA-Z_:][a-zA-Z0-9_:]*)(?:\{([^}]*)\})? (\S+)/;
 export function readMetrics(page: string): Reading {
   const values = new Map<string, number>();
   const latency: Bucket[] = [];
+  let bottleneck: BottleneckCode | undefined;
   for (const line of page.split('\n')) {
     const match = linePattern.exec(line);
     if (match === null) continue;
@@ -51,6 +54,8 @@ export function readMetrics(page: string): Reading {
     if (name === latencyBucket) {
       const bound = /le="([^"]*)"/.exec(labels ?? '')?.[1];
       if (bound !== undefined) latency.push({ bound: boundOf(bound), count: value });
+    } else if (name === 'dure_bottleneck' && value > 0) {
+      bottleneck = BOTTLENECK_CODES.find((code) => labels?.includes(`reason="${code}"`));
     } else if (labels === undefined || labels === 'process="1"') values.set(name!, value);
   }
   latency.sort((a, b) => a.bound - b.bound);
@@ -60,6 +65,7 @@ export function readMetrics(page: string): Reading {
     cpuSeconds: sumOf(values, cpuNames),
     saturatedSeconds: sumOf(values, ['dure_resp_saturated_seconds_total']),
     storedBytes: maxOf(values, storedNames),
+    ...(bottleneck === undefined ? {} : { bottleneck }),
     latency,
   };
 }
@@ -108,7 +114,7 @@ export class LoadSampler {
       const before = last.get(id);
       if (reading === undefined) return { id, zone, ...unknownLoad };
       this.#last.set(id, reading);
-      return { id, zone, ...loadBetween(before, reading) };
+      return { id, zone, ...loadBetween(before, reading), bottleneck: reading.bottleneck };
     });
     return [...Map.groupBy(loads, ({ id }) => machineOf(id))].map(([id, processes]) =>
       machineLoadOf(id, processes),
@@ -118,6 +124,7 @@ export class LoadSampler {
 
 /** A value is unknown unless every process has reported it. */
 function machineLoadOf(id: string, processes: readonly NodeLoad[]): NodeLoad {
+  const [bottleneck] = processes.flatMap((load) => load.bottleneck ?? []);
   const of = (name: keyof Load, combine: (values: number[]) => number): number | undefined => {
     const values = processes.flatMap((load) => load[name] ?? []);
     return values.length < processes.length ? undefined : combine(values);
@@ -130,10 +137,11 @@ function machineLoadOf(id: string, processes: readonly NodeLoad[]): NodeLoad {
     cpu: of('cpu', (values) => sum(values) / values.length),
     p99Ms: of('p99Ms', (values) => Math.max(...values)),
     diskBytes: of('diskBytes', sum),
+    ...(bottleneck === undefined ? {} : { bottleneck }),
   };
 }
 
-type Load = Omit<NodeLoad, 'id' | 'zone'>;
+type Load = Omit<NodeLoad, 'id' | 'zone' | 'bottleneck'>;
 
 const unknownLoad: Load = { operations: undefined, cpu: undefined, p99Ms: undefined, diskBytes: undefined };
 

@@ -62,6 +62,17 @@ export function withClientLimits(status: NodeStatus, times: RejectionTimes): Nod
       action:
         'give the keys that are used together a common {hash tag}; for a cache, CONFIG SET cross-slot split',
     });
+  } else if (isSaturated && status.hotSlot !== undefined) {
+    reasons.push({
+      code: 'slot-saturated',
+      severity: 'degraded',
+      subject,
+      what: `${subject} receives more commands for slot ${status.hotSlot} than its replicas can execute`,
+      meaning:
+        'a key, a {hash tag} and each database but 0 lie in one slot, so more nodes do not help; clients wait longer, and nothing is lost',
+      action:
+        'find the keys with `dure top`, and split that counter, queue or database into keys of different slots',
+    });
   } else if (isSaturated) {
     reasons.push({
       code: 'saturated',

@@ -53,7 +53,7 @@ export const STATS_METRICS: readonly Metric<NodeStats>[] = [
   ],
   [
     'dure_wide_updates_total',
-    'Updates that this node sent to the wide leader, or received as the wide leader',
+    'Commands that this node sent to the wide leader: those across groups, and those for its loans',
     (f) => f.wideUpdates,
   ],
   [

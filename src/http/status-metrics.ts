@@ -1,7 +1,16 @@
 /** The metrics that are read from a node's status (`src/node/api/status.ts`), for dashboards and alerts. */
 
-import type { FollowerStatus, GroupStatus, MemberStatus, SiteStatus } from '../node/api/status.ts';
-import { type NodeStatus, REFUSAL_CODES, type UpdateFamily } from '../node/api/status.ts';
+import {
+  BOTTLENECK_CODES,
+  type FollowerStatus,
+  type GroupStatus,
+  type MemberStatus,
+  type NodeStatus,
+  REFUSAL_CODES,
+  type ReasonCode,
+  type SiteStatus,
+  type UpdateFamily,
+} from '../node/api/status.ts';
 import { labelled, type Metric, type Sample, seconds } from './metric.ts';
 
 type Samples = (status: NodeStatus) => Sample[];
@@ -66,6 +75,13 @@ function unsafeCounter(name: string, what: string, family: UpdateFamily): Metric
   return [name, help, (s) => s.unsafeUpdates?.find((each) => each.family === family)?.count];
 }
 
+function reasonSamples({ reasons }: NodeStatus, codes: readonly ReasonCode[]): Sample[] {
+  return labelled(
+    'reason',
+    codes.map((reason) => [reason, reasons.some(({ code }) => code === reason)]),
+  );
+}
+
 export const STATUS_METRICS: readonly Metric<NodeStatus>[] = [
   [
     'dure_verdict',
@@ -75,11 +91,12 @@ export const STATUS_METRICS: readonly Metric<NodeStatus>[] = [
   [
     'dure_refusing',
     'Whether the node rejects requests for this reason; GET /status says what to do',
-    (s) =>
-      labelled(
-        'reason',
-        REFUSAL_CODES.map((reason) => [reason, s.reasons.some(({ code }) => code === reason)]),
-      ),
+    (s) => reasonSamples(s, REFUSAL_CODES),
+  ],
+  [
+    'dure_bottleneck',
+    'Whether the node is saturated for this reason, against which more nodes do not help',
+    (s) => reasonSamples(s, BOTTLENECK_CODES),
   ],
   [
     'dure_cluster_info',

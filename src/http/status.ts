@@ -229,6 +229,7 @@ export const STATUS_SCHEMA: object = objectSchema(
     }),
     hasWeakerPolicy: BOOLEAN,
     wideShare: NUMBER,
+    hotSlot: INTEGER,
     groupsCatchingUp: INTEGER,
     migration: STRING,
     groups: listSchema(

@@ -117,6 +117,7 @@ function answerOf(id: string, ids: readonly string[]): AnswerDraft {
     epoch: 1,
     replicas: 3,
     wideShare: 0.25,
+    hotSlot: 12_182,
     groupsCatchingUp: 0,
     uptimeMs: 192 * minuteMs,
     verdict: 'well',

@@ -451,7 +451,7 @@ export interface NodeStats extends HintStats, RepairStats {
   readonly requestsWithoutMajority: number;
   /** Transactions over several slots that found no majority. They were split by slot or refused. */
   readonly crossSlotWithoutMajority: number;
-  /** Updates that this node sent to the wide leader because their keys span groups. */
+  /** Commands that this node sent to the wide leader, because their keys span groups or are lent. */
   readonly wideUpdates: number;
   /** Partitions that this node has borrowed for wide transactions, and the slots that it has borrowed now. */
   readonly loans: number;

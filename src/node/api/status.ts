@@ -60,6 +60,7 @@ export type ReasonCode =
   | 'client-buffers-full'
   | 'saturated'
   | 'wide-leader-saturated'
+  | 'slot-saturated'
   | 'pipeline-delayed'
   | 'redis-replica-refused'
   | 'backup-shrunk'
@@ -86,6 +87,10 @@ export const REFUSAL_CODES: readonly ReasonCode[] = [
   'hints-full',
   'siblings-full',
 ];
+
+/** The reasons for a saturation against which more nodes do not help. The autoscaler reads them from the metric `dure_bottleneck`. */
+export const BOTTLENECK_CODES = ['wide-leader-saturated', 'slot-saturated'] as const;
+export type BottleneckCode = (typeof BOTTLENECK_CODES)[number];
 
 /** One problem. */
 export interface StatusReason {
@@ -564,6 +569,8 @@ export interface NodeStatus extends LogsStatus {
   readonly hasWeakerPolicy?: boolean;
   /** The share of this node's recent requests that the wide leader executed. Omitted if there were none. */
   readonly wideShare?: number;
+  /** The slot of more than half of those requests, if there is one. */
+  readonly hotSlot?: number;
   /** See `NodeApi.groupsCatchingUp`. Omitted if there are none. */
   readonly groupsCatchingUp?: number;
   /** See `NodeApi.migrationNote`. */

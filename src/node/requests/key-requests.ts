@@ -28,6 +28,7 @@ import type { ReadBarrier } from '../api/read-barrier.ts';
 import type { RequestGate } from '../cluster/policies/request-gate.ts';
 import type { LeaderlessPath } from '../leaderless/leaderless-path.ts';
 import type { Groups } from '../logged/groups.ts';
+import type { RequestSpread } from '../runtime/request-spread.ts';
 import type { RequestLane } from './dependencies.ts';
 import { type LanePair, laneOfKey } from './lane-choice.ts';
 import type { Requests } from './requests.ts';
@@ -65,6 +66,7 @@ export class KeyRequests {
   readonly #gate: RequestGate;
   readonly #events: Events;
   readonly #tracking: Tracking;
+  readonly #spread: RequestSpread;
 
   /** @param node see `NodeOptions.writeAsUpdate` */
   constructor(
@@ -73,12 +75,26 @@ export class KeyRequests {
     gate: RequestGate,
     events: Events,
     tracking: Tracking,
+    spread: RequestSpread,
   ) {
     this.#node = node;
     this.#lanes = lanes;
     this.#gate = gate;
     this.#events = events;
     this.#tracking = tracking;
+    this.#spread = spread;
+  }
+
+  /** Counts a request that has passed the gate, and returns its lane. */
+  #admit(key: ByteString, options: RequestOptions): KeyLane {
+    this.#spread.add(key);
+    return laneOfKey(this.#lanes, key, options);
+  }
+
+  /** Counts a synchronous attempt only if it has a result. The caller otherwise makes a request. */
+  #counted<T>(key: ByteString, result: T): T {
+    if (result !== undefined) this.#spread.add(key);
+    return result;
   }
 
   read(key: ByteString, options: RequestOptions, done: ReadDone): void {
@@ -87,7 +103,7 @@ export class KeyRequests {
       return;
     }
     const callback = this.#events.wrapRead(key, options, done);
-    const { requests } = laneOfKey(this.#lanes, key, options);
+    const { requests } = this.#admit(key, options);
     requests.reads.readWhole(
       key,
       options,
@@ -101,7 +117,7 @@ export class KeyRequests {
       return;
     }
     const tracking = this.#tracking;
-    const { requests } = laneOfKey(this.#lanes, key, options);
+    const { requests } = this.#admit(key, options);
     requests.reads.readWholeVersions(
       key,
       options,
@@ -127,7 +143,7 @@ export class KeyRequests {
       return;
     }
     const callback = this.#tracking.hasClients ? this.#tracking.wrapCollectionRead(key, done) : done;
-    laneOfKey(this.#lanes, key, options).requests.reads.readCollection(key, options, callback, mayBeClosed);
+    this.#admit(key, options).requests.reads.readCollection(key, options, callback, mayBeClosed);
   }
 
   readValues(key: ByteString, options: RequestOptions, done: ValuesDone): void {
@@ -136,7 +152,7 @@ export class KeyRequests {
       return;
     }
     const callback = this.#tracking.hasClients ? this.#tracking.wrapCollectionRead(key, done) : done;
-    laneOfKey(this.#lanes, key, options).requests.reads.readValues(key, options, callback);
+    this.#admit(key, options).requests.reads.readValues(key, options, callback);
   }
 
   joinBarrier(key: ByteString, options: RequestOptions): ReadBarrier | undefined {
@@ -153,7 +169,7 @@ export class KeyRequests {
     const lane = laneOfKey(this.#lanes, key, options);
     const mayRead = (each: ByteString): boolean =>
       !this.#gate.holds(each, options) && laneOfKey(this.#lanes, each, options) === lane;
-    return lane.requests.reads.runBehindBarrier(key, run, options, mayRead);
+    return this.#counted(key, lane.requests.reads.runBehindBarrier(key, run, options, mayRead));
   }
 
   readNow(
@@ -163,12 +179,14 @@ export class KeyRequests {
     mayBlock = false,
   ): Row | null | undefined {
     if (this.#events.reportsMisses || this.#gate.holds(key, options)) return undefined;
-    return laneOfKey(this.#lanes, key, options).requests.reads.readNow(key, options, isBrief, mayBlock);
+    const { reads } = laneOfKey(this.#lanes, key, options).requests;
+    return this.#counted(key, reads.readNow(key, options, isBrief, mayBlock));
   }
 
   writeNow(key: ByteString, body: RowBody, options: RequestOptions): WriteProgress | undefined {
     if (this.#events.classes !== 0 || this.#gate.holds(key, options)) return undefined;
-    return laneOfKey(this.#lanes, key, options).requests.writes.writeNow(key, body, options);
+    const { writes } = laneOfKey(this.#lanes, key, options).requests;
+    return this.#counted(key, writes.writeNow(key, body, options));
   }
 
   write(key: ByteString, body: RowBody, options: RequestOptions, done: WriteDone): void {
@@ -176,7 +194,7 @@ export class KeyRequests {
       this.#gate.hold('write', key, options, done, this.write.bind(this, key, body), undefined);
       return;
     }
-    const { quorums, requests } = laneOfKey(this.#lanes, key, options);
+    const { quorums, requests } = this.#admit(key, options);
     const counted = this.#gate.counted(done);
     quorums.reads.copies.invalidate(key);
     if (this.#events.classes !== 0) this.#events.write(this.#node, key, body, options, counted);
@@ -204,6 +222,7 @@ export class KeyRequests {
       );
       return;
     }
+    this.#spread.add(key, options.commandCount);
     if (isWrite) quorums.reads.copies.invalidate(key);
     const counted = isWrite || options.wait !== undefined ? this.#gate.counted(done, options.wait) : done;
     if (options.flushes === undefined) requests.updates.update(key, operation, args, options, false, counted);

@@ -57,6 +57,39 @@ function run(
   return actions;
 }
 
+describe('the controller, while nodes wait for one leader,', () => {
+  const limited = (id: string, overrides = {}) =>
+    load(id, 5000, { bottleneck: 'slot-saturated', ...overrides });
+  const decide = (nodes: NodeLoad[], overrides = {}) => {
+    const controller = new Controller({ ...settings, ...overrides });
+    const actions = run(controller, 0, 150, observationOf(nodes.length, 0, { nodes }));
+    return { actions, last: controller.log.entries.at(-1)! };
+  };
+
+  test('adds none, and names the cause', () => {
+    const { actions, last } = decide(['n1', 'n2', 'n3'].map((id) => limited(id)));
+    assert.deepEqual([actions, last.code], [[], 'bottleneck']);
+    assert.match(last.reason, /^another node would not help: n1 is saturated, .* are for one slot/);
+    const wide = limited('n3', { bottleneck: 'wide-leader-saturated' });
+    assert.match(decide([load('n1', 900), load('n2', 900), wide]).last.reason, /n3 .* at the wide leader/);
+  });
+
+  test('removes none, although the others are idle', () => {
+    const { actions, last } = decide([limited('n1'), ...['n2', 'n3', 'n4'].map((id) => load(id, 1))]);
+    assert.deepEqual([actions, last.code], [[], 'bottleneck']);
+  });
+
+  test('adds one if a majority without a bottleneck exceeds its target', () => {
+    assert.deepEqual(decide([limited('n1'), load('n2', 1100), load('n3', 1100)]).actions, ['30 grow']);
+    assert.deepEqual(decide([limited('n1'), limited('n2'), load('n3', 1100)]).actions, []);
+  });
+
+  test('adds one for a full disk', () => {
+    const nodes = ['n1', 'n2', 'n3'].map((id) => limited(id, { diskBytes: 11 }));
+    assert.deepEqual(decide(nodes, { diskTargetBytes: 10 }).actions, ['30 grow']);
+  });
+});
+
 describe('the controller', () => {
   test('grows when a target has been exceeded for long enough, at most once per cool-down', () => {
     const controller = new Controller(settings);

@@ -53,6 +53,16 @@ describe('samples', () => {
     assert.deepEqual(readMetrics(machine), readMetrics(metricsText));
   });
 
+  test('a machine has the bottleneck of any of its processes', () => {
+    const processes = ['n1', 'n1~2'].map((id) => ({ id, zone: 'a' }));
+    const pageOf = (value: number) => `${metricsText}dure_bottleneck{reason="slot-saturated"} ${value}\n`;
+    const bottleneckOf = (value: number) => {
+      const readings = new Map(processes.map(({ id }, i) => [id, readMetrics(pageOf(i * value))]));
+      return new LoadSampler().read(processes, readings)[0]!.bottleneck;
+    };
+    assert.deepEqual([bottleneckOf(0), bottleneckOf(1)], [undefined, 'slot-saturated']);
+  });
+
   test('the processes of a machine are combined into one load', () => {
     const processes = ['n1', 'n1~2'].map((id) => ({ id, zone: 'a' }));
     const sampler = new LoadSampler();

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { test } from 'node:test';
+import { readMetrics } from '../../../src/autoscale/samples.ts';
 import { Histogram } from '../../../src/base/histogram.ts';
 import { HttpServer } from '../../../src/http/http-server.ts';
 import type { RespServerView } from '../../../src/http/node-metrics.ts';
@@ -252,8 +253,15 @@ test('a listener that refuses clients shows in status, health and metrics, and t
     assert.deepEqual(await observe(), [200, 0, [], []]);
     Object.assign(setup.statistics, { saturatedSince: performance.now() - 10_000 });
     assert.deepEqual(await observe(), [200, 0, ['saturated'], []]);
-    setup.node.statusParts = { wideShare: 0.9 };
-    assert.deepEqual(await observe(), [200, 0, ['wide-leader-saturated'], []]);
+    const bottleneck = async () => readMetrics(await (await setup.get('/metrics')).text()).bottleneck;
+    assert.equal(await bottleneck(), undefined);
+    for (const [parts, code] of [
+      [{ wideShare: 0.9, hotSlot: 0 }, 'wide-leader-saturated'],
+      [{ wideShare: 0.5, hotSlot: 0 }, 'slot-saturated'],
+    ] as const) {
+      setup.node.statusParts = parts;
+      assert.deepEqual([await observe(), await bottleneck()], [[200, 0, [code], []], code]);
+    }
     Object.assign(setup.statistics, { saturatedSince: undefined, delayedSince: performance.now() + 60_000 });
     assert.deepEqual(await observe(), [200, 0, [], []]);
     Object.assign(setup.statistics, { delayedSince: performance.now() - 10_000 });

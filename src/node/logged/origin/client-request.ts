@@ -291,11 +291,12 @@ export class ClientRequest extends KeyedRequest implements QueuedRequest {
       if (this.mode !== 'logged') recallSuccessors(this);
     }
     if (error === undefined) passTurn(this);
+    if (this.isInStream && this.#origin.choice.isWithWideLeader(this))
+      this.table.environment.context.counters.wideUpdates += this.options.commandCount ?? 1;
     super.finish(error, reply, progress);
   }
 
   protected override release(): void {
-    super.release();
     this.#setCounted(false);
     if (this.options.wait !== undefined) this.#origin.waits.delete(this);
     leaveConnection(this);

@@ -97,7 +97,12 @@ export class GroupChoice {
 
   /** Returns true if a request is with the wide group only because its partition was lent some time ago. */
   reliesOnOldLoan(request: KeyedRequest): boolean {
-    if (request.mayBorrow || request.isLoanConfirmed) return false;
+    return !request.mayBorrow && !request.isLoanConfirmed && this.isWithWideLeader(request);
+  }
+
+  /** Returns true if a request is with the wide group because it may borrow, or because its partition is lent. */
+  isWithWideLeader(request: KeyedRequest): boolean {
+    if (request.mayBorrow) return true;
     const firstOwner = this.firstOwnerOf(request);
     return firstOwner !== undefined && firstOwner.id !== request.group?.id;
   }

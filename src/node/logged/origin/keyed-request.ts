@@ -100,8 +100,4 @@ export abstract class KeyedRequest extends LogRequest {
   prolong(deadline: number): void {
     if (this.options.timeoutMs === undefined) this.deadline = Math.max(this.deadline, deadline);
   }
-
-  protected override release(): void {
-    if (this.mayBorrow) this.table.environment.context.counters.wideUpdates++;
-  }
 }

@@ -18,6 +18,7 @@ import type { HintHandler } from '../../leaderless/handoff/hint-handler.ts';
 import type { RepairHandler } from '../../repair/anti-entropy/repair-handler.ts';
 import type { DiskLossDetector } from '../../repair/recovery/disk-loss-detector.ts';
 import type { HorizonHandler } from '../../repair/tombstones/horizon-handler.ts';
+import { RequestSpread } from '../../runtime/request-spread.ts';
 import type { Evictor } from '../eviction/evictor.ts';
 import { type Availability, availabilityOf } from './availability.ts';
 import type { StatusContext } from './dependencies.ts';
@@ -45,9 +46,8 @@ export interface ReporterSources {
   readonly evictor: Evictor;
 }
 
-const wideShareMs = 5000;
-
 export class NodeReporter {
+  readonly spread: RequestSpread;
   readonly #sources: ReporterSources;
   readonly #startedAt: number;
   readonly #grayFailures: GrayFailures;
@@ -55,9 +55,6 @@ export class NodeReporter {
   /** Requests and rows rejected for overload as of the last tick, and when that count last rose. */
   #overloads = 0;
   #overloadedAt = Number.NEGATIVE_INFINITY;
-  /** The counts at the start of the current interval of `wideShare`, and the share in the previous one. */
-  #sample = { at: Number.NEGATIVE_INFINITY, requests: 0, wideUpdates: 0 };
-  #wideShare = 0;
   #availability: Availability | undefined = undefined;
   /** The inputs from which the cached availability was computed. */
   #availabilityInputs: readonly unknown[] = [];
@@ -65,6 +62,7 @@ export class NodeReporter {
   constructor(sources: ReporterSources) {
     this.#sources = sources;
     this.#startedAt = sources.context.now();
+    this.spread = new RequestSpread(sources.context.counters);
     this.#grayFailures = new GrayFailures(sources.context);
   }
 
@@ -76,18 +74,7 @@ export class NodeReporter {
     this.#overloads = overloads;
     this.#grayFailures.tick(now);
     if (now - this.#gossipedAt >= gossipRefreshMs) this.updateGossip();
-    if (now - this.#sample.at >= wideShareMs) this.#sampleWideShare(now);
-  }
-
-  #sampleWideShare(at: number): void {
-    const { reads, writes, updates, wideUpdates } = this.#sources.context.counters;
-    const requests = reads + writes + updates;
-    const previous = this.#sample;
-    this.#wideShare = Math.min(
-      1,
-      (wideUpdates - previous.wideUpdates) / Math.max(1, requests - previous.requests),
-    );
-    this.#sample = { at, requests, wideUpdates };
+    this.spread.tick(now);
   }
 
   /** Refreshes the gossiped state now, after a change that other members wait for. */
@@ -174,7 +161,8 @@ export class NodeReporter {
       policies: policies.status(),
       hasWeakerPolicy: policies.linearizable !== 'all',
       logs: context.groups.report.status(),
-      wideShare: this.#wideShare,
+      wideShare: this.spread.wideShare,
+      hotSlot: this.spread.hotSlot,
       replacement: this.#sources.replacer.status(),
       sites: sitesStatus(context, { ...this.#sources, differenceAgeMs: lagMs }),
     });

@@ -54,6 +54,7 @@ export interface StatusSources extends VerdictContext, Pick<NodeStatus, CopiedSe
   readonly diskLoss?: DiskLossStats;
   readonly horizon?: HorizonStatus;
   readonly horizonAlarmMs: number;
+  readonly hotSlot?: number | undefined;
   readonly logs?: LogsStatus;
   readonly replacement?: ReplacementStatus | undefined;
 }
@@ -64,7 +65,7 @@ function rounded(value: number): number {
 }
 
 export function nodeStatus(sources: StatusSources): NodeStatus {
-  const { node, hints, repair, policies, unsafeUpdates = [], wideShare = 0, sites = [] } = sources;
+  const { node, hints, repair, policies, unsafeUpdates = [], wideShare = 0, hotSlot, sites = [] } = sources;
   const { withoutQuorum, onFallbacks, onRebuilding } = sources.availability;
   const { groupsCatchingUp, migrationNote } = node;
   const { id, version, revision, hasState, waitsFor, strangers, differingSettings } = node.cluster;
@@ -98,6 +99,7 @@ export function nodeStatus(sources: StatusSources): NodeStatus {
     ...replacementStatus(sources),
     ...(unsafeUpdates.length === 0 ? {} : { unsafeUpdates }),
     ...(wideShare === 0 ? {} : { wideShare }),
+    ...(hotSlot === undefined ? {} : { hotSlot }),
     ...(groupsCatchingUp === 0 ? {} : { groupsCatchingUp }),
     ...(migrationNote === undefined ? {} : { migration: migrationNote }),
     ...sources.logs,

@@ -147,7 +147,7 @@ describe('reads across groups', () => {
     );
     // The second collects of the four commands may begin in different iterations.
     assert.ok(requests() <= 3 * cluster.node('n1').groups.layout.groups.size, `${requests()} requests`);
-    assert.equal(cluster.node('n1').stats().wideUpdates, 4);
+    assert.equal(cluster.node('n1').stats().wideUpdates, 0);
     assert.equal(Math.max(...cluster.ids.map((id) => cluster.node(id).stats().loans)), 0);
     cluster.finish();
   });
