@@ -73,6 +73,8 @@ export abstract class KeyedRequest extends LogRequest {
   override attempt(now: number): AttemptDraft {
     const attempt = super.attempt(now);
     attempt.mayBorrow = this.mayBorrow;
+    // Each repetition may fetch some rows before it fails again. If that counted as progress, the request would never time out.
+    attempt.isExtensible &&= this.returnReason !== 'unavailable';
     this.isLoanConfirmed = false;
     return attempt;
   }
