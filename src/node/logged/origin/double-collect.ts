@@ -132,9 +132,12 @@ export class DoubleCollect implements RowReceiver {
       positions ??= new Map(keys.map((each, at) => [each, at]));
       return positions.get(key);
     };
-    const result = runOnSnapshot(this.#transaction, wall, ({ key }) => {
+    const result = runOnSnapshot(this.#transaction, wall, ({ key, rowKey }) => {
       const position = positionOf(key);
-      return position === undefined ? 'unknown' : (rows[position] ?? undefined);
+      if (position === undefined) return 'unknown';
+      const row = rows[position] ?? undefined;
+      // This node has learned of a flush since the snapshot. Its mark would hide the elements of collections, but no string.
+      return row !== undefined && this.#lane.node.replica.isFlushed(rowKey, row) ? 'unknown' : row;
     });
     if (result instanceof CodedError) this.#done(result, undefined);
     else this.#done(undefined, result);

@@ -5,6 +5,8 @@ import { describe, it, type TestContext } from 'node:test';
 import { ByteWriter, bytesOf } from '../../../../src/base/bytes.ts';
 import { EXEC_TRANSACTION, encodePlainCommand } from '../../../../src/commands/transactions/codec.ts';
 import { LARGE_BYTES } from '../../../../src/node/api/large-values.ts';
+import { Leader } from '../../../../src/node/logged/leader/leader.ts';
+import { DoubleCollect } from '../../../../src/node/logged/origin/double-collect.ts';
 import { Stream } from '../../../../src/node/logged/origin/stream.ts';
 import {
   CHANGES_NONE,
@@ -17,8 +19,8 @@ import {
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
-import { CommandCluster, shown } from '../../../support/pumped-commands.ts';
-import { advanceUntil, freeze } from '../../../support/pumped-faults.ts';
+import { awaitReplies, CommandCluster, shown } from '../../../support/pumped-commands.ts';
+import { advanceUntil, cutBetween, freeze } from '../../../support/pumped-faults.ts';
 import { leaderOf, replicaOf } from '../../../support/pumped-logs.ts';
 
 function begin(options: PumpedOptions = {}) {
@@ -181,6 +183,23 @@ describe('reads across groups', () => {
     }
   });
 
+  it('see all of a flush or none, if their origin learns of it before the last row arrives', (t) => {
+    const { cluster, keys } = begin({ nodes: 5 });
+    const list = keys.find((key) => leaderOf(cluster, key) !== leaderOf(cluster, 'key0'))!;
+    const client = cluster.client('n1');
+    client.askAndWait(`DEL ${list}`, `RPUSH ${list} job`);
+    const read = ['MULTI', 'EXISTS key0', `LRANGE ${list} 0 -1`, 'EXEC'];
+    assert.equal(client.askAndWait(...read), '*2|:1|*1|$3|job|');
+    const { mock } = t.mock.method(DoubleCollect.prototype, 'receive', () => {});
+    const answer = client.send(...read);
+    cluster.pump();
+    const held = mock.calls;
+    mock.restore();
+    cluster.client('n2').askAndWait('FLUSHALL');
+    for (const call of held) (call.this as DoubleCollect).receive(...call.arguments);
+    assert.deepEqual(awaitReplies(cluster, [answer]), ['*2|:0|*0|']);
+  });
+
   it("do not compare one process's count of changes with another's", () => {
     const { cluster, keys } = begin({ nodes: 5 });
     const key = keys.find((each) => !cluster.node('n1').table.isReplica(slotOf(each), 'n1'))!;
@@ -259,5 +278,21 @@ describe('reads across groups', () => {
     for (const key of keys) cluster.client('n1').askAndWait(['SET', key, value]);
     assert.ok(cluster.client('n1').askAndWait(['MGET', ...keys]) === `*40|${bulk(value).repeat(40)}`);
     cluster.finish();
+  });
+});
+
+describe('a read from all replicas, one of which the leader cannot reach,', () => {
+  it('gets no extension of its deadline when it is repeated', (t) => {
+    const { cluster, leader, follower } = begin({ policy: { r: 3, w: 2, strict: true } });
+    cluster.disableDetours();
+    cutBetween(cluster, leader, cluster.ids.find((id) => id !== leader && id !== follower)!);
+    cluster.advance(2000, 20);
+    const { mock } = t.mock.method(Leader.prototype, 'receive');
+    assert.match(cluster.client(follower).askAndWait('GET key0'), /^-TRYAGAIN/);
+    const [first, ...repeated] = mock.calls
+      .flatMap((call) => call.arguments[1].attempts)
+      .filter(({ operation }) => operation?.kind === 'read')
+      .map(({ isExtensible }) => isExtensible);
+    assert.deepEqual([first, new Set(repeated)], [true, new Set([false])]);
   });
 });
