@@ -488,7 +488,9 @@ class Run {
     this.#cluster.network.ignoresQueueLimit = true;
     this.#eviction?.settle();
     const workerFindings = this.#workers?.end() ?? [];
-    if (this.#workers !== undefined) leftovers.push(...this.#recovery.await(this.#schedule.now));
+    this.#longCommands?.settle();
+    if ((this.#workers ?? this.#longCommands) !== undefined)
+      leftovers.push(...this.#recovery.await(this.#schedule.now));
     this.#quiesce();
     // The feed records an expiry with a write, which may have begun just now.
     if (this.#feed !== undefined) leftovers.push(...this.#recovery.await(this.#schedule.now));

@@ -23,6 +23,8 @@ import { type Call, type Client, describeCall } from './client.ts';
 const keys = ['{counter0}long', '{key0}long', '{list}long'];
 const source = "-- runs for ARGV[1] milliseconds\nreturn redis.call('INCR', KEYS[1])";
 
+const settleUsMax = 60_000_000;
+
 function isLong(script: Script): boolean {
   return byteString(script.source) === source;
 }
@@ -31,6 +33,8 @@ export class LongCommands {
   readonly #client: Client;
   readonly #plan: Plan;
   readonly #random: Prng;
+  /** When the script that has started last ends. */
+  #endsAt = 0;
   readonly #calls: { readonly key: string; readonly call: Call }[] = [];
 
   /** @param plan must have `longCommands` */
@@ -45,6 +49,12 @@ export class LongCommands {
     const { schedule, cluster } = this.#client;
     const { incarnation } = machine;
     const lua = SCRIPTS.engine;
+    const wait = (milliseconds: number, resume: () => void): void => {
+      this.#endsAt = Math.max(this.#endsAt, schedule.now + 1000 * milliseconds);
+      schedule.after(1000 * milliseconds, () => {
+        if (machine.incarnation === incarnation) cluster.input(machine, resume);
+      });
+    };
     const engine: ScriptEngine<RespValue> = {
       sha1: (bytes) => lua.sha1(bytes),
       problemOf: (bytes) => lua.problemOf(bytes),
@@ -57,10 +67,7 @@ export class LongCommands {
         *run(script, scriptKeys, args, seed, host) {
           const [key] = scriptKeys;
           yield* stepsOf(host.call([bytesOf('GET'), typeof key === 'string' ? bytesOf(key) : key!]));
-          yield (resume) =>
-            schedule.after(1000 * Number(byteString(args[0]!)), () => {
-              if (machine.incarnation === incarnation) cluster.input(machine, resume);
-            });
+          yield (resume) => wait(Number(byteString(args[0]!)), resume);
           return lua.run(script, scriptKeys, args, seed, host);
         },
         kill: () => false,
@@ -80,6 +87,13 @@ export class LongCommands {
         this.#calls.push({ key, call });
       });
     }
+  }
+
+  /** Waits for the scripts that still run. One whose client has gone is in flight at no origin, and may still write its key. */
+  settle(): void {
+    const { schedule } = this.#client;
+    const deadline = schedule.now + settleUsMax;
+    while (schedule.now <= this.#endsAt && schedule.now < deadline) schedule.runUntil(this.#endsAt + 100_000);
   }
 
   /** Call after recovery. */
