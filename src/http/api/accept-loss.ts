@@ -6,8 +6,7 @@ import type { LostDisk } from '../../node/api/lost-majority.ts';
 import { promised } from '../promised.ts';
 import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
-import { jsonBody, type Problems } from './openapi-parts.ts';
-import type { ProblemCode } from './problem.ts';
+import { CHANGE_PROBLEMS, jsonRequest, jsonResponse } from './openapi-parts.ts';
 import { MEMBERSHIP } from './route-access.ts';
 import { validate } from './schemas.ts';
 
@@ -35,8 +34,8 @@ export function addAcceptLossRoute(app: FastifyInstance, authenticator: Authenti
   });
 }
 
-/** Returns the OpenAPI path item. @param coordinatorErrors errors of routes that involve other nodes */
-export function acceptLossPath(problems: Problems, coordinatorErrors: readonly ProblemCode[]): object {
+/** Returns the OpenAPI path item. */
+export function acceptLossPath(): object {
   return {
     post: {
       operationId: 'acceptLoss',
@@ -44,10 +43,10 @@ export function acceptLossPath(problems: Problems, coordinatorErrors: readonly P
       description:
         'The keys are served again from the remaining replicas, without the writes that only the lost disks held. The change feed ' +
         'begins a new generation. Repeating the request changes nothing.',
-      requestBody: { required: true, content: jsonBody('AcceptedLoss') },
+      requestBody: jsonRequest('AcceptedLoss'),
       responses: {
-        200: { description: 'The cluster has agreed.', content: jsonBody('AcceptedLoss') },
-        ...problems(...coordinatorErrors, 'storage-full', 'body-too-large', 'unsupported-media-type'),
+        200: jsonResponse('The cluster has agreed.', 'AcceptedLoss'),
+        ...CHANGE_PROBLEMS,
       },
     },
   };

@@ -8,8 +8,16 @@ import {
   FEED_RETENTION_MS_MIN,
 } from '../../node/api/changes.ts';
 import type { BytesJson, FeedJson } from './changes-json.ts';
-import { type Json, jsonBody, type Problems } from './openapi-parts.ts';
-import type { ProblemCode } from './problem.ts';
+import {
+  CHANGE_PROBLEMS,
+  COORDINATOR_ERRORS,
+  headerParameter,
+  type Json,
+  jsonRequest,
+  jsonResponse,
+  parametersOf,
+  problems,
+} from './openapi-parts.ts';
 
 const bytes: z.ZodType<BytesJson> = z.union([z.string(), z.strictObject({ base64: z.string() })]);
 
@@ -78,22 +86,15 @@ export const CHANGE_RECORD: z.ZodType = z.object({
   ),
 });
 
-/** Returns the OpenAPI path items. @param coordinatorErrors errors of routes that involve other nodes */
-export function changesPaths(
-  problems: Problems,
-  coordinatorErrors: readonly ProblemCode[],
-  parameters: readonly Json[],
-): Json {
-  const lastEventId = {
-    name: 'Last-Event-ID',
-    in: 'header',
-    required: false,
-    description: 'Takes the place of `after`. A browser sends it when it reconnects.',
-    schema: { type: 'string' },
-  };
+/** Returns the OpenAPI path items. */
+export function changesPaths(): Json {
+  const lastEventId = headerParameter(
+    'Last-Event-ID',
+    'Takes the place of `after`. A browser sends it when it reconnects.',
+  );
   const changed = {
-    200: { description: 'The cluster has agreed on the change.', content: jsonBody('Feed') },
-    ...problems(...coordinatorErrors, 'storage-full', 'body-too-large', 'unsupported-media-type'),
+    200: jsonResponse('The cluster has agreed on the change.', 'Feed'),
+    ...CHANGE_PROBLEMS,
   };
   return {
     '/v1/changes': {
@@ -102,10 +103,10 @@ export function changesPaths(
         summary: 'Follow the change feed as server-sent events',
         description:
           'The data of each event is a `ChangeRecord`, with the commands on keys that the user may read. Its id resumes the stream at any node. After an error, the stream ends with an event named `problem`, whose data is a `Problem`.',
-        parameters: [...parameters, lastEventId],
+        parameters: [...parametersOf(CHANGES_QUERY), lastEventId],
         responses: {
           200: { description: 'Events.', content: { 'text/event-stream': { schema: { type: 'string' } } } },
-          ...problems(...coordinatorErrors, 'feed-off', 'cursor-expired'),
+          ...problems(...COORDINATOR_ERRORS, 'feed-off', 'cursor-expired'),
         },
       },
     },
@@ -113,14 +114,14 @@ export function changesPaths(
       get: {
         operationId: 'describeFeed',
         summary: 'Describe the change feed',
-        responses: { 200: { description: 'The feed.', content: jsonBody('Feed') }, ...problems() },
+        responses: { 200: jsonResponse('The feed.', 'Feed'), ...problems() },
       },
       put: {
         operationId: 'enableFeed',
         summary: 'Turn the change feed on, or change its settings',
         description:
           'If the feed is on, omitted settings stay as they are. Other prefixes begin a new feed, in which earlier cursors have expired.',
-        requestBody: { required: false, content: jsonBody('FeedSettings') },
+        requestBody: jsonRequest('FeedSettings', false),
         responses: changed,
       },
       delete: {

@@ -10,7 +10,7 @@ import { z } from 'zod';
 import { formatAddress } from '../../base/address.ts';
 import type { Authenticator } from './authentication.ts';
 import { memberIdOf, parseBody } from './body.ts';
-import { jsonBody, type Problems } from './openapi-parts.ts';
+import { jsonRequest, jsonResponse, problems } from './openapi-parts.ts';
 import { Problem } from './problem.ts';
 import { needing } from './route-access.ts';
 import { validate } from './schemas.ts';
@@ -69,7 +69,7 @@ function wrongNodeMessage(node: UserNode, id: string): string {
 }
 
 /** Returns the OpenAPI path item. */
-export function drainPath(problems: Problems): object {
+export function drainPath(): object {
   return {
     parameters: [ID_PARAMETER],
     post: {
@@ -78,9 +78,9 @@ export function drainPath(problems: Problems): object {
       description:
         'Must be sent to the node itself. It reports not ready, stops accepting requests, completes those in flight, ' +
         'and then responds. It remains a member, and stays drained until it is restarted.',
-      requestBody: { required: false, content: jsonBody('NodeDrain') },
+      requestBody: jsonRequest('NodeDrain', false),
       responses: {
-        200: { description: 'The node is drained.', content: jsonBody('NodeDrained') },
+        200: jsonResponse('The node is drained.', 'NodeDrained'),
         ...problems('body-too-large', 'unsupported-media-type'),
       },
     },

@@ -9,7 +9,7 @@ import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { z } from 'zod';
 import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
-import { jsonBody, type Problems } from './openapi-parts.ts';
+import { jsonRequest, jsonResponse, problems } from './openapi-parts.ts';
 import { Problem } from './problem.ts';
 import { MEMBERSHIP } from './route-access.ts';
 import { validate } from './schemas.ts';
@@ -86,18 +86,15 @@ const plainTextMessage =
   'the nodes of this cluster use plain text, but the new node requires TLS: set "insecure: true" on it; nothing was done';
 
 /** Returns the OpenAPI path item. */
-export function tokenPath(problems: Problems): object {
+export function tokenPath(): object {
   return {
     post: {
       operationId: 'makeJoinToken',
       summary: 'Create a join token, which one new node exchanges for a certificate',
       description: 'Only a member that holds the CA key can create or verify a token.',
-      requestBody: { required: false, content: jsonBody('TokenWish') },
+      requestBody: jsonRequest('TokenWish', false),
       responses: {
-        200: {
-          description: 'The token, for the `join` setting of the new node.',
-          content: jsonBody('Token'),
-        },
+        200: jsonResponse('The token, for the `join` setting of the new node.', 'Token'),
         ...problems('body-too-large', 'unsupported-media-type'),
       },
     },

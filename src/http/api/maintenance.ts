@@ -6,8 +6,7 @@ import { MAINTENANCE_MS_MAX } from '../../node/api/maintenance.ts';
 import { promised } from '../promised.ts';
 import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
-import { jsonBody, type Problems } from './openapi-parts.ts';
-import type { ProblemCode } from './problem.ts';
+import { CHANGE_PROBLEMS, jsonRequest, jsonResponse } from './openapi-parts.ts';
 import { MEMBERSHIP } from './route-access.ts';
 import { validate } from './schemas.ts';
 
@@ -36,18 +35,18 @@ export function addMaintenanceRoute(app: FastifyInstance, authenticator: Authent
   });
 }
 
-/** Returns the OpenAPI path item. @param coordinatorErrors errors of routes that involve other nodes */
-export function maintenancePath(problems: Problems, coordinatorErrors: readonly ProblemCode[]): object {
+/** Returns the OpenAPI path item. */
+export function maintenancePath(): object {
   return {
     put: {
       operationId: 'setMaintenance',
       summary: 'Open or close a maintenance window',
       description:
         'While the window is open, no member that is down is replaced automatically. It takes the place of any other window.',
-      requestBody: { required: true, content: jsonBody('MaintenanceWindow') },
+      requestBody: jsonRequest('MaintenanceWindow'),
       responses: {
-        200: { description: 'The cluster has agreed on the window.', content: jsonBody('MaintenanceWindow') },
-        ...problems(...coordinatorErrors, 'storage-full', 'body-too-large', 'unsupported-media-type'),
+        200: jsonResponse('The cluster has agreed on the window.', 'MaintenanceWindow'),
+        ...CHANGE_PROBLEMS,
       },
     },
   };

@@ -32,7 +32,7 @@ import {
 import { promised } from '../promised.ts';
 import type { Authenticator } from './authentication.ts';
 import { idempotencyKeyOf } from './idempotency.ts';
-import { type Json, jsonBody, type Problems } from './openapi-parts.ts';
+import { type Json, jsonResponse, problems } from './openapi-parts.ts';
 import { Problem } from './problem.ts';
 import { PER_OPERATION } from './route-access.ts';
 import { validate } from './schemas.ts';
@@ -188,7 +188,7 @@ function payloadField(payload: Uint8Array): string {
 }
 
 /** Returns the OpenAPI path item. */
-export function messagesPath(problems: Problems): Json {
+export function messagesPath(): Json {
   const names = (name: string, description: string): Json => ({
     name,
     in: 'query',
@@ -228,10 +228,7 @@ export function messagesPath(problems: Problems): Json {
         content: { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } },
       },
       responses: {
-        200: {
-          description: 'The number of receivers.',
-          content: jsonBody('Published'),
-        },
+        200: jsonResponse('The number of receivers.', 'Published'),
         ...problems('body-too-large'),
       },
     },

@@ -8,54 +8,28 @@ import { PATCH_OPERATIONS_MAX, VALUE_OPERATIONS } from '../../json/patch.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { REPORT_QUERY, reportPaths, TOP_RESPONSE, USAGE_RESPONSE } from '../reports/schemas.ts';
 import { ACCEPTED_LOSS, acceptLossPath } from './accept-loss.ts';
-import {
-  CHANGE_RECORD,
-  CHANGES_QUERY,
-  changesPaths,
-  FEED_RESPONSE,
-  FEED_SETTINGS,
-} from './changes-schemas.ts';
+import { CHANGE_RECORD, changesPaths, FEED_RESPONSE, FEED_SETTINGS } from './changes-schemas.ts';
 import { DRAIN_REQUEST, DRAIN_RESPONSE, drainPath } from './drain.ts';
 import { TOKEN_REQUEST, TOKEN_RESPONSE, tokenPath } from './join-tokens.ts';
 import { MAINTENANCE_WINDOW, maintenancePath } from './maintenance.ts';
 import { messagesPath, PUBLISH_RESPONSE } from './messages.ts';
-import { type Json, jsonBody, refTo } from './openapi-parts.ts';
+import {
+  COORDINATOR_ERRORS,
+  headerParameter,
+  type Json,
+  jsonBody,
+  jsonRequest,
+  jsonResponse,
+  parametersOf,
+  problems,
+  refTo,
+  schemaOf,
+} from './openapi-parts.ts';
 import { JSON_PATCH_TYPE, MERGE_PATCH_TYPE } from './patch-key.ts';
-import { POLICY_QUERY, POLICY_SCHEMAS, policyPaths } from './policy-schemas.ts';
-import { PROBLEM_KINDS, PROBLEM_TYPE, type ProblemCode } from './problem.ts';
+import { POLICY_SCHEMAS, policyPaths } from './policy-schemas.ts';
+import type { ProblemCode } from './problem.ts';
 import { BODIES, QUERIES } from './schemas.ts';
-import { TOPOLOGY_SCHEMAS, topologyPaths } from './topology-schemas.ts';
-
-/** @param io with `input`, fields that have a default are optional */
-function schemaOf(schema: z.ZodType, io: 'input' | 'output' = 'output'): Json {
-  const { $schema: _, ...json } = z.toJSONSchema(schema, { target: 'draft-2020-12', io });
-  return json;
-}
-
-const { Topology: topologySchema, ...topologyRequests } = TOPOLOGY_SCHEMAS;
-const topologySchemas: Json = {
-  Topology: schemaOf(topologySchema),
-  ...Object.fromEntries(
-    Object.entries(topologyRequests).map(([name, schema]) => [name, schemaOf(schema, 'input')]),
-  ),
-};
-
-/** Converts a query schema into OpenAPI parameters. */
-function parametersOf(schema: z.ZodType): readonly Json[] {
-  const properties = schemaOf(schema).properties as Readonly<Record<string, Json>>;
-  return Object.entries(properties).map(([name, { description, example, ...rest }]) => ({
-    name,
-    in: 'query',
-    required: false,
-    ...(description === undefined ? {} : { description }),
-    ...(example === undefined ? {} : { example }),
-    schema: rest,
-  }));
-}
-
-function headerParameter(name: string, description: string): Json {
-  return { name, in: 'header', required: false, description, schema: { type: 'string' } };
-}
+import { TOPOLOGY_RESPONSE, TOPOLOGY_SCHEMAS, topologyPaths } from './topology-schemas.ts';
 
 const keyParameter: Json = {
   name: 'key',
@@ -100,45 +74,9 @@ const anyBody: Json = {
   'application/octet-stream': { schema: { type: 'string', format: 'binary' } },
 };
 
-function problems(...codes: readonly ProblemCode[]): Readonly<Record<string, Json>> {
-  const byStatus = Map.groupBy([...codes, ...commonErrors], (code) => PROBLEM_KINDS[code].status);
-  return Object.fromEntries(
-    [...byStatus].map(([status, names]) => [
-      String(status),
-      {
-        description: names.map((name) => `${name}: ${PROBLEM_KINDS[name].title}`).join('. '),
-        content: { [PROBLEM_TYPE]: { schema: refTo('Problem') } },
-      },
-    ]),
-  );
-}
-
-/** Errors that any route can return. */
-const commonErrors: readonly ProblemCode[] = [
-  'invalid',
-  'unauthorized',
-  'protected-mode',
-  'origin-refused',
-  'host-refused',
-  'request-timeout',
-  'headers-too-large',
-  'overloaded',
-  'internal',
-];
-/** Errors of routes that coordinate a request with other nodes. */
-const coordinatorErrors: readonly ProblemCode[] = [
-  'quorum-unreachable',
-  'deadline-exceeded',
-  'unavailable',
-  'clock-offset',
-  'storage-failed',
-  'corrupt',
-  'protocol',
-  'unsupported',
-];
 const writeErrors: readonly ProblemCode[] = [
   'idempotency-key-reused',
-  ...coordinatorErrors,
+  ...COORDINATOR_ERRORS,
   'pair-too-large',
   'body-too-large',
   'precondition-failed',
@@ -171,7 +109,7 @@ const readOperation: {
     },
     304: { description: 'Not modified.' },
     ...problems(
-      ...coordinatorErrors,
+      ...COORDINATOR_ERRORS,
       'not-found',
       'no-such-path',
       'wrong-type',
@@ -215,7 +153,7 @@ const patchOperation: Json = {
     },
   },
   responses: {
-    200: { description: 'Applied. The result of each increment, in order.', content: jsonBody('PatchSums') },
+    200: jsonResponse('Applied. The result of each increment, in order.', 'PatchSums'),
     204: { description: 'Applied.' },
     ...problems(...writeErrors, 'not-found', 'wrong-type', 'patch-failed'),
   },
@@ -271,8 +209,8 @@ const listPath: Json = {
       'Keys are unordered. Each page scans a bounded part of the key space and may contain few or no matches; continue until cursor is null.',
     parameters: parametersOf(QUERIES.list),
     responses: {
-      200: { description: 'A page of keys.', content: jsonBody('Keys') },
-      ...problems(...coordinatorErrors),
+      200: jsonResponse('A page of keys.', 'Keys'),
+      ...problems(...COORDINATOR_ERRORS),
     },
   },
 };
@@ -283,15 +221,9 @@ const batchPath: Json = {
     summary: 'Execute a batch of operations',
     description: 'Operations are neither atomic nor ordered, and each has its own status.',
     parameters: [idempotencyKey, ...parametersOf(QUERIES.batch)],
-    requestBody: {
-      required: true,
-      content: jsonBody('Batch'),
-    },
+    requestBody: jsonRequest('Batch'),
     responses: {
-      200: {
-        description: 'One result per operation, in request order.',
-        content: jsonBody('BatchAnswer'),
-      },
+      200: jsonResponse('One result per operation, in request order.', 'BatchAnswer'),
       ...problems('body-too-large', 'unsupported-media-type', 'idempotency-key-reused'),
     },
   },
@@ -304,15 +236,9 @@ const transactionsPath: Json = {
     description:
       'If cross-slot is split, all keys must be in one slot, for example through a common {tag}. Preconditions are evaluated first, against the state before the transaction. If any fails, nothing is written and `failed` lists the operations. Otherwise the operations run in order.',
     parameters: [idempotencyKey, ...parametersOf(QUERIES.transaction)],
-    requestBody: {
-      required: true,
-      content: jsonBody('Transaction'),
-    },
+    requestBody: jsonRequest('Transaction'),
     responses: {
-      200: {
-        description: 'Committed. One result per operation, in request order.',
-        content: jsonBody('TransactionAnswer'),
-      },
+      200: jsonResponse('Committed. One result per operation, in request order.', 'TransactionAnswer'),
       ...problems(...writeErrors, 'wrong-type'),
     },
   },
@@ -340,14 +266,14 @@ export function openApiDocument(parts: {
       ...reportPaths(problems, parametersOf(REPORT_QUERY)),
       '/v1/batch': batchPath,
       '/v1/transactions': transactionsPath,
-      '/v1/messages': messagesPath(problems),
-      ...changesPaths(problems, coordinatorErrors, parametersOf(CHANGES_QUERY)),
-      ...policyPaths(problems, coordinatorErrors, parametersOf(POLICY_QUERY)),
-      ...topologyPaths(problems, coordinatorErrors),
-      '/v1/nodes/{id}/drain': drainPath(problems),
-      '/v1/maintenance': maintenancePath(problems, coordinatorErrors),
-      '/v1/accept-loss': acceptLossPath(problems, coordinatorErrors),
-      '/v1/nodes/token': tokenPath(problems),
+      '/v1/messages': messagesPath(),
+      ...changesPaths(),
+      ...policyPaths(),
+      ...topologyPaths(),
+      '/v1/nodes/{id}/drain': drainPath(),
+      '/v1/maintenance': maintenancePath(),
+      '/v1/accept-loss': acceptLossPath(),
+      '/v1/nodes/token': tokenPath(),
     },
     components: {
       schemas: {
@@ -366,11 +292,13 @@ export function openApiDocument(parts: {
         ChangeRecord: schemaOf(CHANGE_RECORD),
         Feed: schemaOf(FEED_RESPONSE),
         FeedSettings: schemaOf(FEED_SETTINGS),
-        Policies: schemaOf(POLICY_SCHEMAS.Policies),
-        PolicyWish: schemaOf(POLICY_SCHEMAS.PolicyWish),
-        PolicyChange: schemaOf(POLICY_SCHEMAS.PolicyChange),
-        PolicyPlan: schemaOf(POLICY_SCHEMAS.PolicyPlan),
-        ...topologySchemas,
+        ...Object.fromEntries(
+          Object.entries(POLICY_SCHEMAS).map(([name, schema]) => [name, schemaOf(schema)]),
+        ),
+        Topology: schemaOf(TOPOLOGY_RESPONSE),
+        ...Object.fromEntries(
+          Object.entries(TOPOLOGY_SCHEMAS).map(([name, schema]) => [name, schemaOf(schema, 'input')]),
+        ),
         NodeDrain: schemaOf(DRAIN_REQUEST, 'input'),
         NodeDrained: schemaOf(DRAIN_RESPONSE),
         MaintenanceWindow: schemaOf(MAINTENANCE_WINDOW),

@@ -2,8 +2,16 @@
 
 import { z } from 'zod';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
-import { type Json, jsonBody, type Problems, queryFlag, refTo } from './openapi-parts.ts';
-import type { ProblemCode } from './problem.ts';
+import {
+  CHANGE_PROBLEMS,
+  type Json,
+  jsonBody,
+  jsonResponse,
+  parametersOf,
+  problems,
+  queryFlag,
+  refTo,
+} from './openapi-parts.ts';
 import { integerParameter } from './schemas.ts';
 
 const database = integerParameter(
@@ -119,15 +127,8 @@ const plan = z.object({
   next: z.object(policyFields).optional().meta({ description: 'The requested policy; omitted for DELETE.' }),
 });
 
-export interface PolicySchemas {
-  readonly Policies: z.ZodType;
-  readonly PolicyWish: z.ZodType;
-  readonly PolicyChange: z.ZodType;
-  readonly PolicyPlan: z.ZodType;
-}
-
 /** Body schemas, by their names in the OpenAPI document. */
-export const POLICY_SCHEMAS: PolicySchemas = {
+export const POLICY_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
   Policies: z.object({
     node: z.string(),
     replicas: z.int().meta({ description: 'The replication factor N.' }),
@@ -153,34 +154,20 @@ const planParameter = queryFlag(
   'Dry run: return the current and resulting policies without changing anything.',
 );
 
-/**
- * Returns the OpenAPI paths.
- * @param problems builds the error responses
- * @param coordinatorErrors errors of routes that involve other nodes
- * @param query the parameters of `POLICY_QUERY`
- */
-export function policyPaths(
-  problems: Problems,
-  coordinatorErrors: readonly ProblemCode[],
-  query: readonly Json[],
-): Json {
+/** Returns the OpenAPI paths. */
+export function policyPaths(): Json {
+  const query = parametersOf(POLICY_QUERY);
   const changed: Json = {
     description: 'The change is durable on all reachable nodes. With `plan`: the result of the dry run.',
     content: { 'application/json': { schema: { anyOf: [refTo('PolicyChange'), refTo('PolicyPlan')] } } },
   };
-  const errorResponses = problems(
-    ...coordinatorErrors,
-    'storage-full',
-    'body-too-large',
-    'unsupported-media-type',
-  );
   return {
     '/v1/policies': {
       get: {
         operationId: 'listPolicies',
         summary: 'List the policies in effect on this node',
         parameters: query,
-        responses: { 200: { description: 'The policies.', content: jsonBody('Policies') }, ...problems() },
+        responses: { 200: jsonResponse('The policies.', 'Policies'), ...problems() },
       },
     },
     '/v1/policies/{prefix}': {
@@ -194,13 +181,13 @@ export function policyPaths(
           required: true,
           content: { ...jsonBody('PolicyWish'), 'text/plain': { schema: { type: 'string' } } },
         },
-        responses: { 200: changed, ...errorResponses },
+        responses: { 200: changed, ...CHANGE_PROBLEMS },
       },
       delete: {
         operationId: 'unsetPolicy',
         summary: 'Unset the run-time policy of a key prefix',
         parameters: [planParameter],
-        responses: { 200: changed, ...errorResponses },
+        responses: { 200: changed, ...CHANGE_PROBLEMS },
       },
     },
   };

@@ -65,12 +65,15 @@ export interface OperationValue {
   readonly base64?: string | undefined;
 }
 
-interface PutOperation extends KeyJson, OperationValue {
+interface Conditional {
+  readonly ifMatch?: string | undefined;
+  readonly ifNoneMatch?: '*' | undefined;
+}
+
+interface PutOperation extends KeyJson, OperationValue, Conditional {
   readonly op: 'put';
   readonly type?: ValueType | undefined;
   readonly ttl?: string | undefined;
-  readonly ifMatch?: string | undefined;
-  readonly ifNoneMatch?: '*' | undefined;
 }
 
 interface DeleteOperation extends KeyJson {
@@ -89,17 +92,13 @@ interface ReadOperation extends KeyJson {
   readonly as?: Representation | undefined;
 }
 
-interface IncrementOperation extends KeyJson {
+interface IncrementOperation extends KeyJson, Conditional {
   readonly op: 'increment';
   readonly by?: number | undefined;
-  readonly ifMatch?: string | undefined;
-  readonly ifNoneMatch?: '*' | undefined;
 }
 
-interface CheckOperation extends KeyJson, OperationValue {
+interface CheckOperation extends KeyJson, OperationValue, Conditional {
   readonly op: 'check';
-  readonly ifMatch?: string | undefined;
-  readonly ifNoneMatch?: '*' | undefined;
 }
 
 /** Sets or removes a hash field. */
@@ -333,10 +332,12 @@ const problem = z.object({
     .meta({ description: 'For a transaction: the operations that caused it to fail, by zero-based index.' }),
 });
 
+const operationStatus = z
+  .int()
+  .meta({ description: 'The status that the operation would have had as a separate request.' });
+
 const batchAnswer = z.object({
-  status: z
-    .int()
-    .meta({ description: 'The status that the operation would have had as a separate request.' }),
+  status: operationStatus,
   ...keyFields,
   etag: z.string().optional(),
   ...valueFields,
@@ -346,13 +347,7 @@ const batchAnswer = z.object({
   problem: problem.optional(),
 });
 
-const transactionAnswer = z.object({
-  status: z
-    .int()
-    .meta({ description: 'The status that the operation would have had as a separate request.' }),
-  ...keyFields,
-  ...valueFields,
-});
+const transactionAnswer = z.object({ status: operationStatus, ...keyFields, ...valueFields });
 
 export interface Bodies {
   readonly problem: z.ZodType;
@@ -364,6 +359,16 @@ export interface Bodies {
   readonly transactionAnswer: z.ZodType;
 }
 
+function operationsOf<T>(operation: z.ZodType<T>): z.ZodType<{ operations: T[] }> {
+  return z.strictObject({ operations: z.array(operation).min(1).max(BATCH_OPERATIONS_MAX) });
+}
+
+function resultsOf(result: z.ZodType): z.ZodType {
+  return z.object({
+    results: z.array(result).meta({ description: 'One result per operation, in request order.' }),
+  });
+}
+
 /** Schemas of request and response bodies. */
 export const BODIES: Bodies = {
   problem,
@@ -372,33 +377,19 @@ export const BODIES: Bodies = {
     keys: z.array(z.object(keyFields)),
     cursor: z.string().nullable().meta({ description: 'The cursor of the next page; null after the last.' }),
   }),
-  batch: z.strictObject({
-    operations: z
-      .array(z.discriminatedUnion('op', [getOperation, putOperation, deleteOperation]))
-      .min(1)
-      .max(BATCH_OPERATIONS_MAX),
-  }),
-  batchAnswer: z.object({
-    results: z.array(batchAnswer).meta({ description: 'One result per operation, in request order.' }),
-  }),
-  transaction: z.strictObject({
-    operations: z
-      .array(
-        z.discriminatedUnion('op', [
-          readOperation,
-          putOperation,
-          deleteOperation,
-          incrementOperation,
-          checkOperation,
-          ...collectionOperations,
-        ]),
-      )
-      .min(1)
-      .max(BATCH_OPERATIONS_MAX),
-  }),
-  transactionAnswer: z.object({
-    results: z.array(transactionAnswer).meta({ description: 'One result per operation, in request order.' }),
-  }),
+  batch: operationsOf(z.discriminatedUnion('op', [getOperation, putOperation, deleteOperation])),
+  batchAnswer: resultsOf(batchAnswer),
+  transaction: operationsOf(
+    z.discriminatedUnion('op', [
+      readOperation,
+      putOperation,
+      deleteOperation,
+      incrementOperation,
+      checkOperation,
+      ...collectionOperations,
+    ]),
+  ),
+  transactionAnswer: resultsOf(transactionAnswer),
 };
 
 /** Returns the field names that an object schema allows. */

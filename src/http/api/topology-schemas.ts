@@ -3,8 +3,15 @@
 import { z } from 'zod';
 import { SITE_NAME_PATTERN, SITE_NAME_SYNTAX, SITE_ROLES, type Site } from '../../ring/sites.ts';
 import type { TopologyMember } from '../../topology/topology.ts';
-import { type Json, jsonBody, type Problems, queryFlag, refTo } from './openapi-parts.ts';
-import type { ProblemCode } from './problem.ts';
+import {
+  CHANGE_PROBLEMS,
+  type Json,
+  jsonRequest,
+  jsonResponse,
+  problems,
+  queryFlag,
+  refTo,
+} from './openapi-parts.ts';
 
 const flag = z.enum(['true', 'false']).transform((text) => text === 'true');
 
@@ -168,69 +175,54 @@ const lists = z.object({
   }),
 });
 
-export interface TopologySchemas {
-  readonly Topology: z.ZodType;
-  readonly TopologyPlan: z.ZodType;
-  readonly NodeJoin: z.ZodType;
-  readonly NodeRemove: z.ZodType;
-  readonly NodeReplace: z.ZodType;
-  readonly NodeWeight: z.ZodType;
-  readonly TopologyForce: z.ZodType;
-  readonly TopologySite: z.ZodType;
-}
-
-/** Body schemas, by their names in the OpenAPI document. */
-export const TOPOLOGY_SCHEMAS: TopologySchemas = {
-  Topology: z.object({
-    node: z.string().meta({ description: 'The responding node.' }),
-    cluster: z.string(),
-    clusterId: z.string().optional().meta({
-      description:
-        'Random, and drawn when the cluster is founded. Absent until all its members run 0.6.0 or later.',
-    }),
-    isEmpty: z
-      .literal(true)
-      .optional()
-      .meta({ description: 'The responding node belongs to no cluster yet.' }),
-    epoch: z.int().min(1),
-    phase: z.enum(['steady', 'enrol', 'copy', 'switch']).meta({
-      description:
-        'enrol: waiting for joining nodes. copy: copying the partitions that move. switch: reads go to the new replicas. steady: no change in progress.',
-    }),
-    partitions: z.int().min(1),
-    replicas: z.int().min(1).meta({ description: 'The configured replication factor N.' }),
-    change: change
-      .optional()
-      .meta({ description: 'The change in progress or, in phase steady, the last one.' }),
-    members: z.array(memberJson),
-    replaced: z.array(z.string()).optional().meta({
-      description: 'The machines that were replaced automatically, and join again when they return.',
-    }),
-    vacancies: z
-      .array(z.object({ id: z.string(), site: z.string().optional() }))
-      .optional()
-      .meta({ description: 'The lost machines whose place a new node would take.' }),
-    zones: z.array(z.object({ zone: z.string(), members: count, ...shares })),
-    sites: z
-      .array(z.object({ name: z.string(), role }))
-      .optional()
-      .meta({ description: 'Absent in a cluster without sites.' }),
-    moves: moves.meta({
-      description: 'Rebalancing progress of the responding node. Query every node for the total.',
-    }),
-    lists: lists.optional(),
-    warnings: z.array(z.string()).optional().meta({ description: 'Warnings about the requested change.' }),
-    encoded: z
-      .string()
-      .optional()
-      .meta({ description: 'The topology in the peer wire format, as base64. Used by joining nodes.' }),
-    presentAddresses: z
-      .array(
-        z.object({ id: z.string(), host: z.string(), respPort: count, peerPort: count, httpPort: count }),
-      )
-      .optional()
-      .meta({ description: 'With encoded: where the responding node and its connected peers listen now.' }),
+export const TOPOLOGY_RESPONSE: z.ZodType = z.object({
+  node: z.string().meta({ description: 'The responding node.' }),
+  cluster: z.string(),
+  clusterId: z.string().optional().meta({
+    description:
+      'Random, and drawn when the cluster is founded. Absent until all its members run 0.6.0 or later.',
   }),
+  isEmpty: z.literal(true).optional().meta({ description: 'The responding node belongs to no cluster yet.' }),
+  epoch: z.int().min(1),
+  phase: z.enum(['steady', 'enrol', 'copy', 'switch']).meta({
+    description:
+      'enrol: waiting for joining nodes. copy: copying the partitions that move. switch: reads go to the new replicas. steady: no change in progress.',
+  }),
+  partitions: z.int().min(1),
+  replicas: z.int().min(1).meta({ description: 'The configured replication factor N.' }),
+  change: change
+    .optional()
+    .meta({ description: 'The change in progress or, in phase steady, the last one.' }),
+  members: z.array(memberJson),
+  replaced: z.array(z.string()).optional().meta({
+    description: 'The machines that were replaced automatically, and join again when they return.',
+  }),
+  vacancies: z
+    .array(z.object({ id: z.string(), site: z.string().optional() }))
+    .optional()
+    .meta({ description: 'The lost machines whose place a new node would take.' }),
+  zones: z.array(z.object({ zone: z.string(), members: count, ...shares })),
+  sites: z
+    .array(z.object({ name: z.string(), role }))
+    .optional()
+    .meta({ description: 'Absent in a cluster without sites.' }),
+  moves: moves.meta({
+    description: 'Rebalancing progress of the responding node. Query every node for the total.',
+  }),
+  lists: lists.optional(),
+  warnings: z.array(z.string()).optional().meta({ description: 'Warnings about the requested change.' }),
+  encoded: z
+    .string()
+    .optional()
+    .meta({ description: 'The topology in the peer wire format, as base64. Used by joining nodes.' }),
+  presentAddresses: z
+    .array(z.object({ id: z.string(), host: z.string(), respPort: count, peerPort: count, httpPort: count }))
+    .optional()
+    .meta({ description: 'With encoded: where the responding node and its connected peers listen now.' }),
+});
+
+/** The other body schemas, by their names in the OpenAPI document. */
+export const TOPOLOGY_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
   TopologyPlan: plan,
   NodeJoin: JOIN,
   NodeRemove: REMOVE,
@@ -252,40 +244,28 @@ export const ID_PARAMETER: Json = {
 function changeOperation(
   operationId: string,
   summary: string,
-  errorResponses: Json,
-  body: keyof TopologySchemas | undefined,
   description: string,
-  required = true,
+  requestBody?: Json,
 ): Json {
   return {
     operationId,
     summary,
     description,
     parameters: [queryFlag('plan', 'Dry run: return what would move without changing anything.')],
-    ...(body === undefined ? {} : { requestBody: { required, content: jsonBody(body) } }),
+    ...(requestBody && { requestBody }),
     responses: {
       200: {
         description:
           'The first epoch of the change is committed, and it continues in the background. With `plan`: the result of the dry run.',
         content: { 'application/json': { schema: { anyOf: [refTo('Topology'), refTo('TopologyPlan')] } } },
       },
-      ...errorResponses,
+      ...CHANGE_PROBLEMS,
     },
   };
 }
 
-/**
- * Returns the OpenAPI paths.
- * @param problems builds the error responses
- * @param coordinatorErrors errors of routes that involve other nodes
- */
-export function topologyPaths(problems: Problems, coordinatorErrors: readonly ProblemCode[]): Json {
-  const errorResponses = problems(
-    ...coordinatorErrors,
-    'storage-full',
-    'body-too-large',
-    'unsupported-media-type',
-  );
+/** Returns the OpenAPI paths. */
+export function topologyPaths(): Json {
   const { 401: _, ...openProblems } = problems();
   return {
     '/v1/topology': {
@@ -299,7 +279,7 @@ export function topologyPaths(problems: Problems, coordinatorErrors: readonly Pr
           queryFlag('encoded', 'Include the topology in the peer wire format.'),
         ],
         responses: {
-          200: { description: 'The current topology epoch of this node.', content: jsonBody('Topology') },
+          200: jsonResponse('The current topology epoch of this node.', 'Topology'),
           ...openProblems,
         },
       },
@@ -308,8 +288,6 @@ export function topologyPaths(problems: Problems, coordinatorErrors: readonly Pr
       post: changeOperation(
         'cancelChange',
         'Cancel the membership change in progress',
-        errorResponses,
-        undefined,
         'Possible until copying is complete (phases enrol and copy).',
       ),
     },
@@ -317,77 +295,56 @@ export function topologyPaths(problems: Problems, coordinatorErrors: readonly Pr
       post: changeOperation(
         'forceTopology',
         'Force a new topology after most members, or most replicas of a key, are permanently lost',
-        errorResponses,
-        'TopologyForce',
         'Send this to one node only. Data that only the lost members held is lost.',
+        jsonRequest('TopologyForce'),
       ),
     },
     '/v1/topology/sites': {
       post: changeOperation(
         'changeSite',
         'Give a site replicas, or take them away',
-        errorResponses,
-        'TopologySite',
         'Its nodes must have joined. In a cluster without sites, the members become the first site.',
+        jsonRequest('TopologySite'),
       ),
     },
-    ...memberPaths(errorResponses),
-  };
-}
-
-/** Returns the paths under `/v1/nodes`. */
-function memberPaths(errorResponses: Json): Json {
-  const ofMember = (operation: Json, method = 'post'): Json => ({
-    parameters: [ID_PARAMETER],
-    [method]: operation,
-  });
-  return {
     '/v1/nodes': {
       post: changeOperation(
         'joinNode',
         'Add a node',
-        errorResponses,
-        'NodeJoin',
         'A node started with `join` sends this request itself. It is idempotent.',
+        jsonRequest('NodeJoin'),
       ),
     },
-    '/v1/nodes/{id}/leave': ofMember(
-      changeOperation(
-        'leaveNode',
-        'Decommission a member',
-        errorResponses,
-        undefined,
-        'The member hands off its data and exits.',
-      ),
-    ),
-    '/v1/nodes/{id}/remove': ofMember(
-      changeOperation(
+    '/v1/nodes/{id}/leave': {
+      parameters: [ID_PARAMETER],
+      post: changeOperation('leaveNode', 'Decommission a member', 'The member hands off its data and exits.'),
+    },
+    '/v1/nodes/{id}/remove': {
+      parameters: [ID_PARAMETER],
+      post: changeOperation(
         'removeNode',
         'Remove a dead member',
-        errorResponses,
-        'NodeRemove',
         'Its process must be stopped. Its data is re-replicated from the other replicas. Refused if it could lose a write.',
-        false,
+        jsonRequest('NodeRemove', false),
       ),
-    ),
-    '/v1/nodes/{id}/replace': ofMember(
-      changeOperation(
+    },
+    '/v1/nodes/{id}/replace': {
+      parameters: [ID_PARAMETER],
+      post: changeOperation(
         'replaceNode',
         'Replace a dead member with a new node',
-        errorResponses,
-        'NodeReplace',
         'The process of the old member must be stopped. Refused if it could lose a write.',
+        jsonRequest('NodeReplace'),
       ),
-    ),
-    '/v1/nodes/{id}/weight': ofMember(
-      changeOperation(
+    },
+    '/v1/nodes/{id}/weight': {
+      parameters: [ID_PARAMETER],
+      put: changeOperation(
         'weighNode',
         'Change the weight of a member',
-        errorResponses,
-        'NodeWeight',
         'The weight determines its share of the data, relative to the other members.',
+        jsonRequest('NodeWeight'),
       ),
-      'put',
-    ),
+    },
   };
 }
