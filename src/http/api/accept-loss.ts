@@ -3,7 +3,6 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 import type { LostDisk } from '../../node/api/lost-majority.ts';
-import { promised } from '../promised.ts';
 import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
 import { CHANGE_PROBLEMS, jsonRequest, jsonResponse } from './openapi-parts.ts';
@@ -25,11 +24,10 @@ export const ACCEPT_LOSS_METHODS: readonly [path: string, methods: string] = ['/
 
 export function addAcceptLossRoute(app: FastifyInstance, authenticator: Authenticator): void {
   app.post('/accept-loss', MEMBERSHIP, async (request): Promise<AcceptedLoss> => {
-    const node = authenticator.nodeFor(request);
     validate(z.strictObject({}), request.query, 'query');
     const loss = parseBody(ACCEPTED_LOSS, request);
     request.isIdempotent = true;
-    await promised((done) => node.acceptLoss(loss.disks, done));
+    await authenticator.nodeFor(request).acceptLoss(loss.disks);
     return loss;
   });
 }

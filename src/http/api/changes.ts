@@ -15,7 +15,6 @@ import { z } from 'zod';
 import { type ByteString, byteString } from '../../base/bytes.ts';
 import type { FeedPage, FeedRead } from '../../node/api/changes.ts';
 import { parsePosition, positionText } from '../../rows/feed-position.ts';
-import { promised } from '../promised.ts';
 import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
 import { type FeedJson, feedJson, recordJson } from './changes-json.ts';
@@ -63,7 +62,7 @@ export function addChangesRoutes(app: FastifyInstance, authenticator: Authentica
   app.delete(feedRoute, needing(['dure.changes', 'disable']), async (request): Promise<FeedJson> => {
     validate(noQuery, request.query, 'query');
     request.isIdempotent = true;
-    await promised((done) => authenticator.nodeFor(request).disableFeed(done));
+    await authenticator.nodeFor(request).disableFeed();
     return feedJson(undefined);
   });
 }

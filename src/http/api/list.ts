@@ -10,9 +10,8 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { type ByteString, byteString, utf8ByteString } from '../../base/bytes.ts';
 import { murmur3 } from '../../base/murmur3.ts';
-import type { RequestOptions, ScanPage } from '../../node/api/api.ts';
+import type { ScanPage } from '../../node/api/api.ts';
 import { POSITIONS_PER_SLOT, SLOT_COUNT, slotOf } from '../../ring/slots.ts';
-import { promised } from '../promised.ts';
 import type { Authenticator } from './authentication.ts';
 import { decodeCursor, encodeCursor } from './cursor.ts';
 import { bytesOfBase64, type KeyJson, keyJson, storedKey } from './key.ts';
@@ -39,16 +38,6 @@ export function addListRoute(app: FastifyInstance, authenticator: Authenticator)
     const page = await list(authenticator.nodeFor(request), validate(QUERIES.list, request.query, 'query'));
     return reply.header('cache-control', 'private, no-store').send(page);
   });
-}
-
-function scan(
-  node: UserNode,
-  cursor: number,
-  count: number,
-  options: RequestOptions,
-  database: number | undefined,
-): Promise<ScanPage> {
-  return promised((done) => node.scan(cursor, count, options, done, database ?? 0));
 }
 
 /** @throws Problem `invalid` */
@@ -97,7 +86,7 @@ async function list(node: UserNode, query: ListQuery): Promise<Page> {
     let page: ScanPage;
     try {
       // The first scan has the node's own time limit, because it may have to read a large slot.
-      page = await scan(node, position, count, scans === 0 ? options : { ...options, timeoutMs }, query.db);
+      page = await node.scan(position, count, scans === 0 ? options : { ...options, timeoutMs }, query.db);
     } catch (error) {
       // Return the progress so far. If the error persists, the next page reports it.
       if (scans === 0) throw error;

@@ -3,7 +3,6 @@
 import type { FastifyInstance } from 'fastify';
 import { z } from 'zod';
 import { MAINTENANCE_MS_MAX } from '../../node/api/maintenance.ts';
-import { promised } from '../promised.ts';
 import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
 import { CHANGE_PROBLEMS, jsonRequest, jsonResponse } from './openapi-parts.ts';
@@ -26,11 +25,10 @@ export const MAINTENANCE_METHODS: readonly [path: string, methods: string] = ['/
 
 export function addMaintenanceRoute(app: FastifyInstance, authenticator: Authenticator): void {
   app.put('/maintenance', MEMBERSHIP, async (request): Promise<MaintenanceWindow> => {
-    const node = authenticator.nodeFor(request);
     validate(z.strictObject({}), request.query, 'query');
     const window = parseBody(MAINTENANCE_WINDOW, request);
     request.isIdempotent = true;
-    await promised((done) => node.setMaintenance(window.durationMs, done));
+    await authenticator.nodeFor(request).setMaintenance(window.durationMs);
     return window;
   });
 }

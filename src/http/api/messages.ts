@@ -18,7 +18,6 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { z } from 'zod';
 import { BYTES_EMPTY, type ByteString, bytesOf, utf8ByteString } from '../../base/bytes.ts';
 import { escapeControls } from '../../base/control-characters.ts';
-import type { CodedError } from '../../base/errors.ts';
 import { PATTERN_CHARS_MAX } from '../../base/glob.ts';
 import { strictUtf8Text } from '../../base/utf8.ts';
 import { jsonTextOf } from '../../json/verbatim.ts';
@@ -79,7 +78,7 @@ export function addMessageRoutes(app: FastifyInstance, authenticator: Authentica
     }
     const payload = (request.body as Uint8Array | undefined) ?? BYTES_EMPTY;
     return {
-      receivers: await publish(authenticator.nodeFor(request), nameOf(channel, channelBytesMax), payload),
+      receivers: await authenticator.nodeFor(request).publish(nameOf(channel, channelBytesMax), payload),
     };
   });
 }
@@ -91,10 +90,6 @@ function nameOf(text: string, bytesMax: number): ByteString {
     'invalid',
     `the name has ${name.length} bytes, and the limit is ${bytesMax}; nothing was done`,
   );
-}
-
-function publish(node: UserNode, channel: ByteString, payload: Uint8Array): Promise<number> {
-  return promised((done) => node.publish(TOPIC_CHANNEL, channel, payload, done));
 }
 
 async function listen(
@@ -142,14 +137,13 @@ function subscribe(
   subscriber: Subscriber,
   stream: MessageStream,
 ): Promise<void> {
-  return new Promise((resolve, reject) => {
-    node.subscribe(kind, names, subscriber, (error: CodedError | undefined) => {
+  return promised((done) =>
+    node.subscribe(kind, names, subscriber, (error) => {
       // The client disconnected while the subscription was being announced to other nodes.
       if (stream.destroyed) node.unsubscribe(kind, names, subscriber);
-      if (error === undefined) resolve();
-      else reject(error);
-    });
-  });
+      done(error);
+    }),
+  );
 }
 
 /** Formats messages as server-sent events. */

@@ -10,7 +10,7 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { BYTES_EMPTY, type ByteString, bytesOf } from '../../base/bytes.ts';
 import { strictUtf8Text } from '../../base/utf8.ts';
-import type { PolicyChange, PolicyDone, PolicyEntry } from '../../node/api/api.ts';
+import type { PolicyChange, PolicyEntry } from '../../node/api/api.ts';
 import type { PoliciesStatus } from '../../node/api/status.ts';
 import type { Policy } from '../../policy/policy.ts';
 import type { PolicyView } from '../../policy/policy-text.ts';
@@ -140,16 +140,9 @@ async function change(
   }
   // Safe to retry: setting is idempotent, and unsetting a second time only returns an error.
   request.isIdempotent = true;
-  return new Promise((resolve, reject) => {
-    const answer: PolicyDone = (error, done) => {
-      if (error !== undefined) reject(error);
-      else {
-        const set = policy === undefined ? {} : { policy: policyText(policy, replicaCount) };
-        resolve({ ...prefixJson(prefix), ...set, ...done! });
-      }
-    };
-    node.setPolicy(prefix, policy, answer, { force: force === 'true' });
-  });
+  const changed = await node.setPolicy(prefix, policy, { force: force === 'true' });
+  const set = policy === undefined ? {} : { policy: policyText(policy, replicaCount) };
+  return { ...prefixJson(prefix), ...set, ...changed };
 }
 
 /**

@@ -22,27 +22,26 @@ import type { CommandContext, Requester } from '../../commands/table/command.ts'
 import { type Step, type TransactResult, transact } from '../../commands/transactions/conditional.ts';
 import type {
   NodeApi,
+  PolicyChange,
   PolicyChangeOptions,
-  PolicyDone,
   PolicyEntry,
   RequestOptions,
-  ScanDone,
+  ScanPage,
   TopologyDone,
   TopologyRequest,
   VersionsDone,
   WriteDone,
 } from '../../node/api/api.ts';
-import type {
-  FeedChangeDone,
-  FeedOptions,
-  FeedPage,
-  FeedPageDone,
-  FeedRead,
-  FeedStatus,
-} from '../../node/api/changes.ts';
+import type { FeedOptions, FeedPage, FeedPageDone, FeedRead, FeedStatus } from '../../node/api/changes.ts';
 import type { LostDisk } from '../../node/api/lost-majority.ts';
 import { setMaintenance } from '../../node/api/maintenance.ts';
-import { type Message, type PubSubApi, type Subscriber, TOPIC_PATTERN } from '../../node/api/pubsub.ts';
+import {
+  type Message,
+  type PubSubApi,
+  type Subscriber,
+  TOPIC_CHANNEL,
+  TOPIC_PATTERN,
+} from '../../node/api/pubsub.ts';
 import type { NodeStatus } from '../../node/api/status.ts';
 import { checkPolicy, isLinearizablePolicy, type Policy } from '../../policy/policy.ts';
 import { policyText } from '../../policy/policy-text.ts';
@@ -84,10 +83,12 @@ export type TransactSteps = (
   command?: 'set' | 'json.set' | 'del',
 ) => Promise<TransactResult>;
 
+type Done<T> = (error: CodedError | undefined, result?: T) => void;
+
 /** The arguments of those commands after the key. No permission depends on their text. */
 const argumentsAfterKey = { set: [''], 'json.set': ['$', ''], del: [] } as const;
 
-export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsubscribe'> {
+export class UserNode implements Pick<PubSubApi, 'subscribe' | 'unsubscribe'> {
   /** The parts of the node that need no permission. */
   readonly info: TopologySource & Pick<NodeApi, 'pairBytesMax' | 'policyOf' | 'wall' | 'monotonic'>;
   readonly #node: NodeApi;
@@ -169,6 +170,16 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   /** Writes a cluster management action, which has no equivalent command, to the audit log. */
   audit(action: string, detail: string, code?: string): void {
     this.#access?.audit?.logAction(this.requester, action, detail, code ?? 'done');
+  }
+
+  /** Starts such an action, and audits its outcome. */
+  #audited<T = void>(action: string, detail: string, start: (done: Done<T>) => void): Promise<T> {
+    return promised((done) =>
+      start((error, result) => {
+        this.audit(action, detail, error?.code);
+        done(error, result);
+      }),
+    );
   }
 
   // Needs no permission.
@@ -339,13 +350,10 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   }
 
   /** Scans keys, omitting those that the user may not access. */
-  scan(cursor: number, count: number, options: RequestOptions, done: ScanDone, database: number): void {
+  async scan(cursor: number, count: number, options: RequestOptions, database = 0): Promise<ScanPage> {
     this.#authorize(['scan', '0'], database);
-    const filtered: ScanDone = (error, page) => {
-      const entries = page?.entries.filter(({ key }) => this.canSeeKey(key));
-      done(error, page && { ...page, entries: entries! });
-    };
-    this.#node.scan(cursor, count, options, filtered, database);
+    const page = await promised<ScanPage>((done) => this.#node.scan(cursor, count, options, done, database));
+    return { ...page, entries: page.entries.filter(({ key }) => this.canSeeKey(key)) };
   }
 
   // Reports and logs. Their sources hold the data of all users.
@@ -385,9 +393,9 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   // Publish/subscribe.
 
-  publish(...args: Parameters<PubSubApi['publish']>): void {
-    this.#authorize(['publish', args[1], '']);
-    this.#node.pubsub.publish(...args);
+  publish(channel: ByteString, payload: Uint8Array): Promise<number> {
+    this.#authorize(['publish', channel, '']);
+    return promised((done) => this.#node.pubsub.publish(TOPIC_CHANNEL, channel, payload, done));
   }
 
   /** Checks permissions again for each message, so revoking them also affects existing subscriptions. */
@@ -426,20 +434,14 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
 
   /** Resolves to the feed as it then is. */
   async enableFeed(options: Partial<FeedOptions>): Promise<FeedStatus | undefined> {
-    await promised((done) =>
-      this.#node.changes.enable(options, (error) => {
-        this.audit('dure.changes|enable', JSON.stringify(options), error?.code);
-        done(error);
-      }),
+    await this.#audited('dure.changes|enable', JSON.stringify(options), (done) =>
+      this.#node.changes.enable(options, done),
     );
     return this.describeFeed();
   }
 
-  disableFeed(done: FeedChangeDone): void {
-    this.#node.changes.disable((error) => {
-      this.audit('dure.changes|disable', '', error?.code);
-      done(error);
-    });
+  disableFeed(): Promise<void> {
+    return this.#audited('dure.changes|disable', '', (done) => this.#node.changes.disable(done));
   }
 
   /** Reads the records that the user may see. The permission is checked again afterwards, because the read may have waited. */
@@ -482,19 +484,18 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
   setPolicy(
     prefix: ByteString,
     policy: Policy | undefined,
-    done: PolicyDone,
     options: PolicyChangeOptions,
-  ): void {
+  ): Promise<PolicyChange> {
     this.#require([databaseNeed(databaseOf(prefix))], databaseOf(prefix));
     const clientKey = keyInDatabase(prefix);
     const action = policy === undefined ? 'unset' : 'set';
     const detail =
       policy === undefined ? clientKey : `${clientKey} ${policyText(policy, this.#node.replicas)}`;
-    const audited: PolicyDone = (error, change) => {
-      this.audit(`dure.policy|${action}`, options.force === true ? `${detail} FORCE` : detail, error?.code);
-      done(error, change);
-    };
-    this.#node.setPolicy(prefix, policy, audited, options);
+    return this.#audited(
+      `dure.policy|${action}`,
+      options.force === true ? `${detail} FORCE` : detail,
+      (done) => this.#node.setPolicy(prefix, policy, done, options),
+    );
   }
 
   changeTopology(request: TopologyRequest, done: TopologyDone): void {
@@ -504,19 +505,16 @@ export class UserNode implements Pick<PubSubApi, 'publish' | 'subscribe' | 'unsu
     });
   }
 
-  setMaintenance(durationMs: number, done: (error: CodedError | undefined) => void): void {
-    setMaintenance(this.#node, durationMs, (error) => {
-      this.audit('members|maintenance', `${durationMs} ms`, error?.code);
-      done(error);
-    });
+  setMaintenance(durationMs: number): Promise<PolicyChange> {
+    return this.#audited('members|maintenance', `${durationMs} ms`, (done) =>
+      setMaintenance(this.#node, durationMs, done),
+    );
   }
 
   /** See `NodeApi.acceptLoss`. */
-  acceptLoss(disks: readonly LostDisk[], done: (error: CodedError | undefined) => void): void {
-    this.#node.acceptLoss(disks, (error) => {
-      this.audit('members|accept-loss', disks.map(({ node }) => node).join(' '), error?.code);
-      done(error);
-    });
+  acceptLoss(disks: readonly LostDisk[]): Promise<PolicyChange> {
+    const nodes = disks.map(({ node }) => node).join(' ');
+    return this.#audited('members|accept-loss', nodes, (done) => this.#node.acceptLoss(disks, done));
   }
 }
 
