@@ -126,14 +126,9 @@ const connectionsMaxDefault = 1024;
 /** Routes that skip the Host and Origin checks. */
 const anyHostRoutes: ReadonlySet<string> = new Set(['/health/live', '/health/ready', '/metrics']);
 
-const liveSchema = objectSchema({ live: BOOLEAN, node: STRING, version: STRING });
-
-const notLiveSchema = objectSchema({
-  live: BOOLEAN,
-  node: STRING,
-  version: STRING,
-  problems: listSchema(STRING),
-});
+const liveFields = { live: BOOLEAN, node: STRING, version: STRING };
+const liveSchema = objectSchema(liveFields);
+const notLiveSchema = objectSchema({ ...liveFields, problems: listSchema(STRING) });
 
 const readinessSchema = objectSchema({
   ready: BOOLEAN,
@@ -270,7 +265,7 @@ export class HttpServer {
   /** Adds the checks that run before every route, and the data API. */
   #addRequestChecks(): void {
     const { api = true, hosts = [], origins = [], limits, tlsRequired = false } = this.#options;
-    const { node, version } = this.#sources;
+    const { node } = this.#sources;
     const names = [this.#options.host ?? 'localhost', ...hosts];
     // Evaluated per request, because membership changes.
     const memberHosts = (): readonly string[] => node.members().map(({ host }) => host);
@@ -303,17 +298,12 @@ export class HttpServer {
     });
     this.#app.addHook('onRequest', (request, _reply, done) => authenticator.enforce(request, done));
     addDataApi(this.#app, {
-      node,
+      ...this.#sources,
       data: api,
       authenticator,
       log: this.#log,
-      version,
       limits: { ...DATA_API_LIMITS_DEFAULT, ...limits },
       drain: (graceMs) => this.#machine.drain(graceMs),
-      peers: this.#sources.peers,
-      presentAddresses: this.#sources.presentAddresses,
-      activity: this.#sources.activity,
-      reports: this.#sources.reports,
     });
     const { faultInjector, storage } = this.#sources;
     if (faultInjector === undefined) return;

@@ -20,8 +20,6 @@ export const ACCEPTED_LOSS: z.ZodType<AcceptedLoss> = z.strictObject({
     .meta({ description: 'The list `lostMajority.disks` of `GET /status`.' }),
 });
 
-export const ACCEPT_LOSS_METHODS: readonly [path: string, methods: string] = ['/v1/accept-loss', 'POST'];
-
 export function addAcceptLossRoute(app: FastifyInstance, authenticator: Authenticator): void {
   app.post('/accept-loss', MEMBERSHIP, async (request): Promise<AcceptedLoss> => {
     validate(z.strictObject({}), request.query, 'query');

@@ -27,12 +27,7 @@ import type { UserNode } from './user-node.ts';
 
 /** Relative to `/v1`. */
 export const CHANGES_ROUTE = '/changes';
-const feedRoute = '/changes/feed';
-
-export const CHANGES_METHODS: readonly (readonly [path: string, methods: string])[] = [
-  [`/v1${CHANGES_ROUTE}`, 'GET'],
-  [`/v1${feedRoute}`, 'GET, HEAD, PUT, DELETE'],
-];
+export const FEED_ROUTE = '/changes/feed';
 
 /** Limit on open streams. Each also counts against the server's connection limit. */
 const streamsMax = 128;
@@ -47,19 +42,19 @@ export function addChangesRoutes(app: FastifyInstance, authenticator: Authentica
   app.get(CHANGES_ROUTE, { ...PER_OPERATION, exposeHeadRoute: false }, (request, reply) =>
     follow(authenticator.nodeFor(request), request, reply, streams),
   );
-  app.get(feedRoute, needing(['dure.changes', 'info']), (request, reply) => {
+  app.get(FEED_ROUTE, needing(['dure.changes', 'info']), (request, reply) => {
     validate(noQuery, request.query, 'query');
     const feed = feedJson(authenticator.nodeFor(request).describeFeed());
     return reply.header('cache-control', 'private, no-store').send(feed);
   });
-  app.put(feedRoute, needing(['dure.changes', 'enable']), async (request): Promise<FeedJson> => {
+  app.put(FEED_ROUTE, needing(['dure.changes', 'enable']), async (request): Promise<FeedJson> => {
     validate(noQuery, request.query, 'query');
     const { prefixes, ...limits } = parseBody(FEED_SETTINGS, request);
     const options = { ...limits, ...(prefixes && { prefixes: prefixes.map(prefixOf) }) };
     request.isIdempotent = true;
     return feedJson(await authenticator.nodeFor(request).enableFeed(options));
   });
-  app.delete(feedRoute, needing(['dure.changes', 'disable']), async (request): Promise<FeedJson> => {
+  app.delete(FEED_ROUTE, needing(['dure.changes', 'disable']), async (request): Promise<FeedJson> => {
     validate(noQuery, request.query, 'query');
     request.isIdempotent = true;
     await authenticator.nodeFor(request).disableFeed();

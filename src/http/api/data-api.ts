@@ -15,16 +15,16 @@ import type { NodeApi } from '../../node/api/api.ts';
 import type { Log } from '../../ports/log.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
 import { addReportRoutes, REPORT_METHODS, type ReportSources } from '../reports/routes.ts';
-import { ACCEPT_LOSS_METHODS, addAcceptLossRoute } from './accept-loss.ts';
+import { addAcceptLossRoute } from './accept-loss.ts';
 import { type ActivitySources, addActivityRoute } from './activity.ts';
 import type { Authenticator } from './authentication.ts';
 import { addBatchRoute } from './batch.ts';
-import { addChangesRoutes, CHANGES_METHODS, CHANGES_ROUTE } from './changes.ts';
-import { addDrainRoute, DRAIN_METHODS } from './drain.ts';
-import { addJoinTokenRoute, type PeerTlsView, TOKEN_METHODS } from './join-tokens.ts';
+import { addChangesRoutes, CHANGES_ROUTE, FEED_ROUTE } from './changes.ts';
+import { addDrainRoute } from './drain.ts';
+import { addJoinTokenRoute, type PeerTlsView } from './join-tokens.ts';
 import { KEY_ROUTE, POLICY_ROUTE } from './key.ts';
 import { addListRoute } from './list.ts';
-import { addMaintenanceRoute, MAINTENANCE_METHODS } from './maintenance.ts';
+import { addMaintenanceRoute } from './maintenance.ts';
 import { addMessageRoutes, MESSAGES_ROUTE } from './messages.ts';
 import { openApiDocument } from './openapi.ts';
 import { addPolicyRoutes } from './policies.ts';
@@ -158,12 +158,13 @@ const methods: AllowedMethods = new Map([
   [`/v1${MESSAGES_ROUTE}`, 'GET, POST'],
   ['/v1/policies', 'GET, HEAD'],
   [`/v1${POLICY_ROUTE}`, 'PUT, DELETE'],
-  ...CHANGES_METHODS,
+  [`/v1${CHANGES_ROUTE}`, 'GET'],
+  [`/v1${FEED_ROUTE}`, 'GET, HEAD, PUT, DELETE'],
   ...TOPOLOGY_METHODS,
-  DRAIN_METHODS,
-  MAINTENANCE_METHODS,
-  ACCEPT_LOSS_METHODS,
-  TOKEN_METHODS,
+  ['/v1/nodes/:id/drain', 'POST'],
+  ['/v1/maintenance', 'PUT'],
+  ['/v1/accept-loss', 'POST'],
+  ['/v1/nodes/token', 'POST'],
   ['/v1/activity', 'GET, HEAD'],
   ...REPORT_METHODS,
 ]);

@@ -40,8 +40,6 @@ export const DRAIN_RESPONSE: z.ZodType<DrainResponse> = z.object({
   unfinished: z.int().min(0).meta({ description: 'Requests that did not complete within two seconds.' }),
 });
 
-export const DRAIN_METHODS: readonly [path: string, methods: string] = ['/v1/nodes/:id/drain', 'POST'];
-
 /** @param drain see `NodeProcess.drain` */
 export function addDrainRoute(
   app: FastifyInstance,

@@ -30,15 +30,10 @@ export type Precondition =
 
 export const UNCONDITIONAL: Precondition = { kind: 'any' };
 
-/** Encodes a context as base64url. */
-export function contextText(context: Uint8Array): string {
-  return encodeBase64Url(context);
-}
-
 /** Decodes a context, or returns undefined if the text is malformed. */
 function tryParseContext(text: string): Uint8Array | undefined {
   const bytes = /^[\w-]+$/.test(text) ? Buffer.from(text, 'base64url') : undefined;
-  const isValid = bytes !== undefined && bytes.length <= CONTEXT_BYTES_MAX && contextText(bytes) === text;
+  const isValid = bytes !== undefined && bytes.length <= CONTEXT_BYTES_MAX && encodeBase64Url(bytes) === text;
   return isValid ? new Uint8Array(bytes) : undefined;
 }
 
@@ -67,7 +62,7 @@ function parseEntityTags(list: string): readonly EntityTag[] | undefined {
 
 /** Returns the ETag of a read result. */
 export function etagOf({ versions, context }: Versions): string {
-  return etagOfText(contextText(context), versions.length);
+  return etagOfText(encodeBase64Url(context), versions.length);
 }
 
 /** Like `etagOf`, for a context that is already encoded. */

@@ -43,8 +43,6 @@ export const TOKEN_RESPONSE: z.ZodType<TokenResponse> = z.object({
   expiresAt: z.string().meta({ format: 'date-time', example: '2026-11-21T12:00:00.000Z' }),
 });
 
-export const TOKEN_METHODS: readonly [path: string, methods: string] = ['/v1/nodes/token', 'POST'];
-
 /** @param peers undefined if peer connections do not use TLS */
 export function addJoinTokenRoute(
   app: FastifyInstance,

@@ -50,37 +50,28 @@ export function rewriteKeyUrl(url: string): string {
  *   path such as `/%761/keys/-`, which matches the route only after decoding
  */
 export function keyOfUrl(url: string): ByteString {
+  const key = bytesAfter(keysPath, url, 'key');
+  if (key !== '') return key;
+  throw new Problem('invalid', 'there is no key in the URL; the empty key can only be accessed in a batch');
+}
+
+/**
+ * Returns the rest of a URL's path after `base`, percent-decoded.
+ * @throws Problem `no-such-page` if the path has another beginning; `invalid` for a percent sign without two hex digits
+ */
+export function bytesAfter(base: string, url: string, noun: 'key' | 'policy'): ByteString {
   const { path } = splitUrl(url);
-  if (!path.startsWith(keysPath)) {
+  if (!path.startsWith(base)) {
     throw new Problem(
       'no-such-page',
-      `the path of a key must start with exactly ${keysPath}; nothing was done`,
+      `the path of a ${noun} must start with exactly ${base}; nothing was done`,
     );
   }
-  const encoded = path.slice(keysPath.length, pathEnd(path));
-  if (encoded === '') {
-    throw new Problem('invalid', 'there is no key in the URL; the empty key can only be accessed in a batch');
-  }
-  return pathDecoded(encoded);
-}
-
-/** Percent-decodes part of a path. @throws Problem `invalid` for a percent sign without two hex digits */
-export function pathDecoded(encoded: string): ByteString {
-  const bytes = percentDecoded(encoded);
-  if (bytes === undefined) {
-    throw new Problem('invalid', 'a percent sign in the URL is not followed by two hex digits');
-  }
-  return bytes;
-}
-
-function percentDecoded(text: string): ByteString | undefined {
+  const text = path.slice(base.length, pathEnd(path));
   if (!text.includes('%')) return text;
-  if (/%(?![0-9a-f]{2})/i.test(text)) return undefined;
+  if (/%(?![0-9a-f]{2})/i.test(text))
+    throw new Problem('invalid', 'a percent sign in the URL is not followed by two hex digits');
   return text.replace(/%../g, (triple) => String.fromCharCode(Number.parseInt(triple.slice(1), 16)));
-}
-
-export function base64Of(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('base64');
 }
 
 /** Decodes canonical base64, or returns undefined. Node.js alone would skip invalid characters. */
@@ -130,7 +121,7 @@ export function keyJson(key: ByteString): KeyJson {
   if (isAscii(own)) return { key: own };
   const bytes = bytesOf(own);
   const text = strictUtf8Text(bytes);
-  return text === undefined ? { keyBase64: base64Of(bytes) } : { key: text };
+  return text === undefined ? { keyBase64: bytes.toBase64() } : { key: text };
 }
 
 /** @throws Problem `invalid` unless exactly one of the two fields is set and is well formed */

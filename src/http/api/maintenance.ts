@@ -21,8 +21,6 @@ export const MAINTENANCE_WINDOW: z.ZodType<MaintenanceWindow> = z.strictObject({
     .meta({ description: 'The length of the window, from now. 0 closes it.' }),
 });
 
-export const MAINTENANCE_METHODS: readonly [path: string, methods: string] = ['/v1/maintenance', 'PUT'];
-
 export function addMaintenanceRoute(app: FastifyInstance, authenticator: Authenticator): void {
   app.put('/maintenance', MEMBERSHIP, async (request): Promise<MaintenanceWindow> => {
     validate(z.strictObject({}), request.query, 'query');

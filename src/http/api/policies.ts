@@ -17,7 +17,7 @@ import type { PolicyView } from '../../policy/policy-text.ts';
 import { policyFromText, policyFromValue, policyText, policyView } from '../../policy/policy-text.ts';
 import { databaseOf, keyInDatabase } from '../../ring/databases.ts';
 import type { Authenticator } from './authentication.ts';
-import { base64Of, POLICIES_PATH, POLICY_ROUTE, pathDecoded, splitUrl, storedKey } from './key.ts';
+import { bytesAfter, POLICIES_PATH, POLICY_ROUTE, storedKey } from './key.ts';
 import { decodeJsonBody, isJson, parseJsonBody } from './media.ts';
 import { POLICY_CHANGE_QUERY, POLICY_QUERY } from './policy-schemas.ts';
 import { Problem } from './problem.ts';
@@ -121,7 +121,7 @@ function prefixJson(prefix: ByteString): PrefixJson {
   const db = database === 0 ? {} : { db: database };
   const bytes = bytesOf(keyInDatabase(prefix));
   const text = strictUtf8Text(bytes);
-  return text === undefined ? { prefixBase64: base64Of(bytes), ...db } : { prefix: text, ...db };
+  return text === undefined ? { prefixBase64: bytes.toBase64(), ...db } : { prefix: text, ...db };
 }
 
 async function change(
@@ -130,7 +130,7 @@ async function change(
   read: (request: FastifyRequest, n: number) => Policy | undefined,
 ): Promise<PolicyChangeResponse | PolicyPlan> {
   const { db, plan, force } = validate(POLICY_CHANGE_QUERY, request.query, 'query');
-  const prefix = storedKey(prefixOfUrl(request.originalUrl), db);
+  const prefix = storedKey(bytesAfter(POLICIES_PATH, request.originalUrl, 'policy'), db);
   const { replicaCount } = node.info.topology.read;
   const policy = read(request, replicaCount);
   if (plan === 'true') {
@@ -143,21 +143,6 @@ async function change(
   const changed = await node.setPolicy(prefix, policy, { force: force === 'true' });
   const set = policy === undefined ? {} : { policy: policyText(policy, replicaCount) };
   return { ...prefixJson(prefix), ...set, ...changed };
-}
-
-/**
- * Returns the prefix in a URL: everything after `/v1/policies/`, which is empty for the default. @throws
- * Problem `invalid`
- */
-function prefixOfUrl(url: string): ByteString {
-  const { path } = splitUrl(url);
-  if (!path.startsWith(POLICIES_PATH)) {
-    throw new Problem(
-      'no-such-page',
-      `the path of a policy must start with exactly ${POLICIES_PATH}; nothing was done`,
-    );
-  }
-  return pathDecoded(path.slice(POLICIES_PATH.length).split('?', 1)[0]!);
 }
 
 /**

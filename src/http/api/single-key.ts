@@ -13,13 +13,13 @@
  */
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { encodeBase64Url } from '../../base/base64.ts';
 import { kindName } from '../../commands/keys/type-names.ts';
 import type { Version } from '../../node/api/api.ts';
 import { isCollectionKind } from '../../rows/names.ts';
 import type { Authenticator } from './authentication.ts';
 import { addVary } from './cors.ts';
 import {
-  contextText,
   etagOfText,
   isNotModified,
   type Precondition,
@@ -66,7 +66,7 @@ async function get(node: UserNode, request: FastifyRequest, reply: FastifyReply)
   const read = await readVersions(node, key, optionsOf(node, key, query));
   const { versions, context } = read;
   const [newest] = versions;
-  const text = contextText(context);
+  const text = encodeBase64Url(context);
   reply.header('dure-context', text);
   if (newest === undefined) throw new Problem('not-found', 'there is no such key');
   const etag = etagOfText(text, versions.length);

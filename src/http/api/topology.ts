@@ -13,7 +13,6 @@ import type { MemberAddress } from '../../topology/addresses.ts';
 import { encodeTopology } from '../../topology/codec.ts';
 import type { Authenticator } from './authentication.ts';
 import { memberIdOf, parseBody } from './body.ts';
-import { base64Of } from './key.ts';
 import { Problem } from './problem.ts';
 import { MEMBERSHIP, PUBLIC } from './route-access.ts';
 import { validate } from './schemas.ts';
@@ -83,7 +82,7 @@ export function addTopologyRoutes(
       ...topologyResponse(node.info),
       ...(lists ? { lists: listsJson(leaders) } : {}),
       ...(encoded
-        ? { encoded: base64Of(encodeTopology(node.info.topology)), presentAddresses: presentAddresses() }
+        ? { encoded: encodeTopology(node.info.topology).toBase64(), presentAddresses: presentAddresses() }
         : {}),
     });
   });

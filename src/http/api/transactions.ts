@@ -76,6 +76,8 @@ async function run(node: UserNode, request: FastifyRequest, reply: FastifyReply)
   reply.type(JSON_TEXT_TYPE).send(`{"results":[${resultTexts.join(',')}]}`);
 }
 
+const elementCommands = { push: 'RPUSH', add: 'SADD', remove: 'SREM' } as const;
+
 /** @throws Problem */
 function stepsOf(
   node: UserNode,
@@ -106,24 +108,7 @@ function stepsOf(
     case 'add':
     case 'remove':
       return command(bytesOf(elementCommands[operation.op]), bytesOfOperation(node, operation, values));
-    default:
-      return plainSteps(node, key, operation, values, at);
   }
-}
-
-const elementCommands = { push: 'RPUSH', add: 'SADD', remove: 'SREM' } as const;
-
-type PlainOperation = Extract<TransactionOperation, { op: 'put' | 'delete' | 'increment' | 'check' }>;
-
-/** Returns the steps of an operation that is not specific to a collection type. */
-function plainSteps(
-  node: UserNode,
-  key: ByteString,
-  operation: PlainOperation,
-  values: ParsedOperations<TransactionOperation>['values'],
-  at: number,
-): readonly Step[] {
-  const step = (name: StepName, argument: Uint8Array = BYTES_EMPTY): Step => ({ key, name, argument });
   const preconditions = preconditionSteps(key, preconditionOf(operation), at);
   switch (operation.op) {
     case 'put': {

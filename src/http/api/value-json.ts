@@ -3,11 +3,11 @@
  * parsing and serializing it again would round large numbers.
  */
 
+import { encodeBase64Url } from '../../base/base64.ts';
 import type { ByteString } from '../../base/bytes.ts';
 import { strictUtf8Text } from '../../base/utf8.ts';
 import { jsonTextOf } from '../../json/verbatim.ts';
 import type { Version, Versions } from '../../node/api/api.ts';
-import { contextText } from './etag.ts';
 import { keyJson } from './key.ts';
 import type { Representation } from './media.ts';
 import { Problem } from './problem.ts';
@@ -80,5 +80,5 @@ export function siblingsBody(
   { versions, context }: Versions,
   as: Representation | undefined,
 ): string {
-  return `{${keyField(key)},"context":"${contextText(context)}","siblings":${siblingsText(versions, as)}}`;
+  return `{${keyField(key)},"context":"${encodeBase64Url(context)}","siblings":${siblingsText(versions, as)}}`;
 }
