@@ -20,7 +20,7 @@ import type { Requester } from '../../commands/table/command.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import { Account, DEFAULT_USER, OWNER } from '../../users/account.ts';
 import { isDeniedByProtectedMode, PROTECTED_MODE_ADVICE } from '../../users/protected-mode.ts';
-import { Problem } from './problem.ts';
+import { notDone, Problem } from './problem.ts';
 import { accessOf } from './route-access.ts';
 import { type AccessContext, UserNode } from './user-node.ts';
 
@@ -97,15 +97,12 @@ export class Authenticator {
     const { hasState, waitsFor } = this.#node.cluster;
     if (!hasState) {
       const waiting = waitsFor.length === 0 ? '' : `, and waits for ${waitsFor.join(', ')}`;
-      return new Problem(
-        'unavailable',
-        `this node has yet to get the cluster's users and policies${waiting}; nothing was done`,
-      );
+      return notDone('unavailable', `this node has yet to get the cluster's users and policies${waiting}`);
     }
     const { protectedMode = true, isFromPeer } = this.#admission;
     if (this.#access === undefined || !protectedMode || isFromPeer?.(socket) === true) return undefined;
     if (!isDeniedByProtectedMode(this.#access.users.default, socket.remoteAddress)) return undefined;
-    return new Problem('protected-mode', `${PROTECTED_MODE_ADVICE}; nothing was done`);
+    return notDone('protected-mode', PROTECTED_MODE_ADVICE);
   }
 
   /**
@@ -129,8 +126,7 @@ export class Authenticator {
    */
   enforce(request: FastifyRequest, done: HookHandlerDoneFunction): void {
     const { login, commands, isServed } = accessOf(request);
-    if (isServed?.() === false)
-      throw new Problem('no-such-page', 'there is no such page; see /openapi.json; nothing was done');
+    if (isServed?.() === false) throw notDone('no-such-page', 'there is no such page; see /openapi.json');
     if (login === 'admission') this.#admit(request);
     const user = login === 'required' ? this.#authenticate(request) : undefined;
     if (user instanceof Promise) user.then((node) => node.admit(commands)).then(() => done(), done);

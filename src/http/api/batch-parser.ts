@@ -17,7 +17,7 @@ import { JsonScanner, locatedFault } from '../../json/scanner.ts';
 import { BACKSLASH, COLON, COMMA, QUOTE } from '../../json/spans.ts';
 import { JSON_DEPTH_MAX, TOO_DEEP } from '../../json/verbatim.ts';
 import { notJson, parseJsonBody } from './media.ts';
-import { Problem } from './problem.ts';
+import { notDone, type Problem } from './problem.ts';
 
 /** Maximum nesting of the envelope: the top-level object, the array, and an operation. */
 const depthMax = 3;
@@ -32,7 +32,7 @@ export interface BatchText {
 }
 
 function invalidBody(reason: string): Problem {
-  return new Problem('invalid', `${reason}; nothing was done`, 'fail');
+  return notDone('invalid', reason);
 }
 
 /** Returns true if the JSON string is `"value"`, possibly written with escapes. */

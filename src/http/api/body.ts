@@ -7,7 +7,7 @@ import type { FastifyRequest } from 'fastify';
 import { z } from 'zod';
 import { BYTES_EMPTY } from '../../base/bytes.ts';
 import { decodeJsonBody, isJson, parseJsonBody } from './media.ts';
-import { Problem } from './problem.ts';
+import { notDone } from './problem.ts';
 import { validate } from './schemas.ts';
 import { MEMBER_ID } from './topology-schemas.ts';
 
@@ -21,7 +21,7 @@ export function parseBody<T>(schema: z.ZodType<T>, { headers, body }: FastifyReq
   const bytes = (body as Uint8Array | undefined) ?? BYTES_EMPTY;
   if (bytes.length === 0) return validate(schema, {}, 'body');
   if (!isJson(headers['content-type'])) {
-    throw new Problem('unsupported-media-type', 'send application/json; nothing was done', 'fail');
+    throw notDone('unsupported-media-type', 'send application/json');
   }
   return validate(schema, parseJsonBody(decodeJsonBody(bytes)), 'body');
 }

@@ -29,6 +29,7 @@ import { addMessageRoutes, MESSAGES_ROUTE } from './messages.ts';
 import { openApiDocument } from './openapi.ts';
 import { addPolicyRoutes } from './policies.ts';
 import {
+  notDone,
   PROBLEM_KINDS,
   PROBLEM_TYPE,
   Problem,
@@ -143,7 +144,7 @@ function checkQuery(url: string): void {
   try {
     decodeURIComponent(url.slice(at + 1));
   } catch {
-    throw new Problem('invalid', 'the query is not UTF-8 with percent-encoding; nothing was done');
+    throw notDone('invalid', 'the query is not UTF-8 with percent-encoding');
   }
 }
 
@@ -173,7 +174,7 @@ const methods: AllowedMethods = new Map([
 export function noRouteProblem(known: AllowedMethods, { method, url }: FastifyRequest): Problem {
   const allow = known.get(topologyRoute(url.split('?', 1)[0]!));
   if (allow === undefined || allow.split(', ').includes(method)) {
-    return new Problem('no-such-page', 'there is no such page; see /openapi.json; nothing was done');
+    return notDone('no-such-page', 'there is no such page; see /openapi.json');
   }
   const detail = `${method} is not allowed here, only ${allow}; nothing was done`;
   return new Problem('method-not-allowed', detail, 'none', { allow });

@@ -15,7 +15,7 @@
 import { encodeBase64Url } from '../../base/base64.ts';
 import type { Versions } from '../../node/api/api.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
-import { Problem } from './problem.ts';
+import { notWritten } from './problem.ts';
 
 /** The precondition of a write. */
 export type Precondition =
@@ -41,7 +41,7 @@ function tryParseContext(text: string): Uint8Array | undefined {
 export function parseContext(text: string): Uint8Array {
   const context = tryParseContext(text);
   if (context !== undefined) return context;
-  throw new Problem('invalid', 'the causal context was not issued by this cluster; nothing was written');
+  throw notWritten('invalid', 'the causal context was not issued by this cluster');
 }
 
 interface EntityTag {
@@ -78,7 +78,7 @@ function parseIfMatch(list: string): Precondition {
   const tags = parseEntityTags(list);
   if (tags === undefined) {
     const detail = 'expected If-Match: "…" with an ETag from a read, a comma-separated list of ETags, or *';
-    throw new Problem('invalid', `${detail}; nothing was written`);
+    throw notWritten('invalid', detail);
   }
   // Weak tags and tags from other servers are not errors; they just never match.
   const contexts = tags
@@ -99,11 +99,11 @@ export interface PreconditionHeaders {
  */
 export function preconditionOf({ ifMatch, ifNoneMatch }: PreconditionHeaders): Precondition {
   if (ifMatch !== undefined && ifNoneMatch !== undefined) {
-    throw new Problem('invalid', 'If-Match and If-None-Match are mutually exclusive; nothing was written');
+    throw notWritten('invalid', 'If-Match and If-None-Match are mutually exclusive');
   }
   if (ifNoneMatch !== undefined) {
     if (ifNoneMatch.trim() === '*') return { kind: 'absent' };
-    throw new Problem('invalid', 'in a write, If-None-Match can only be *; nothing was written');
+    throw notWritten('invalid', 'in a write, If-None-Match can only be *');
   }
   if (ifMatch === undefined) return UNCONDITIONAL;
   if (ifMatch.trim() === '*') return { kind: 'present' };

@@ -22,7 +22,7 @@ import type { Step, TransactResult } from '../../commands/transactions/condition
 import { type NodeApi, type RequestOptions, UpdateError } from '../../node/api/api.ts';
 import { isLinearizablePolicy, type Policy, policyFor } from '../../policy/policy.ts';
 import { ErrorReply } from '../../resp/value.ts';
-import { Problem } from './problem.ts';
+import { notDone, notWritten, Problem } from './problem.ts';
 
 const idempotencyKeyLengthMax = 255;
 
@@ -41,7 +41,7 @@ export function idempotencyKeyOf({ headers }: FastifyRequest): string | undefine
   const key = barePattern.test(header) ? header : quotedPattern.exec(header)?.[1]?.replace(/\\(.)/g, '$1');
   if (key !== undefined && key.length > 0 && key.length <= idempotencyKeyLengthMax) return key;
   const expected = `one string of 1 to ${idempotencyKeyLengthMax} printable ASCII characters`;
-  throw new Problem('invalid', `Idempotency-Key must be ${expected}; nothing was done`, 'fail');
+  throw notDone('invalid', `Idempotency-Key must be ${expected}`);
 }
 
 /** Returns 128 bits of the SHA-256 of a list of values and a body. */
@@ -81,9 +81,8 @@ export class IdempotentRequest {
       return options.policy === undefined || options.policy === own ? own : { ...own, ...options.policy };
     };
     if (!steps.every(({ key }) => supportsRequestIds(policyOf(key), node.table))) {
-      const detail =
-        'Idempotency-Key needs a last-write-wins policy whose W is a majority; nothing was written';
-      throw new Problem('invalid', detail, 'fail');
+      const detail = 'Idempotency-Key needs a last-write-wins policy whose W is a majority';
+      throw notWritten('invalid', detail);
     }
     const { key } = steps[0]!;
     const policy = policyOf(key);
@@ -122,8 +121,8 @@ export class IdempotentRequest {
         } else if (reply instanceof UpdateError) reject(new Problem('invalid', reply.message, 'fail'));
         else if (equalBytes(reply as Uint8Array, this.#fingerprint)) resolve();
         else {
-          const detail = 'this Idempotency-Key was used for a different request; nothing was written';
-          reject(new Problem('idempotency-key-reused', detail, 'fail'));
+          const detail = 'this Idempotency-Key was used for a different request';
+          reject(notWritten('idempotency-key-reused', detail));
         }
       });
     });

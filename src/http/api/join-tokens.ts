@@ -10,7 +10,7 @@ import { z } from 'zod';
 import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
 import { jsonRequest, jsonResponse, problems } from './openapi-parts.ts';
-import { Problem } from './problem.ts';
+import { notDone, Problem } from './problem.ts';
 import { MEMBERSHIP } from './route-access.ts';
 import { validate } from './schemas.ts';
 import { JOIN, MEMBER_ID } from './topology-schemas.ts';
@@ -54,11 +54,7 @@ export function addJoinTokenRoute(
     validate(z.strictObject({}), request.query, 'query');
     const { id } = parseBody(TOKEN_REQUEST, request);
     if (peers !== undefined) return peers.makeToken(id);
-    throw new Problem(
-      'invalid',
-      'the nodes of this cluster need no token: they do not use TLS; nothing was done',
-      'fail',
-    );
+    throw notDone('invalid', 'the nodes of this cluster need no token: they do not use TLS');
   });
   app.addHook('preHandler', (request, _reply, done) => {
     if (request.method === 'POST' && request.route.url === '/v1/nodes') checkJoiningMode(request, peers);

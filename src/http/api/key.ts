@@ -11,7 +11,7 @@ import { type ByteString, byteString, bytesOf, utf8Bytes } from '../../base/byte
 import { strictUtf8Text } from '../../base/utf8.ts';
 import { databaseOf, databasePrefix, keyInDatabase } from '../../ring/databases.ts';
 import { isInternalKey } from '../../ring/internal-keys.ts';
-import { Problem } from './problem.ts';
+import { notDone, Problem } from './problem.ts';
 
 const keysPath = '/v1/keys/';
 export const POLICIES_PATH = '/v1/policies/';
@@ -62,10 +62,7 @@ export function keyOfUrl(url: string): ByteString {
 export function bytesAfter(base: string, url: string, noun: 'key' | 'policy'): ByteString {
   const { path } = splitUrl(url);
   if (!path.startsWith(base)) {
-    throw new Problem(
-      'no-such-page',
-      `the path of a ${noun} must start with exactly ${base}; nothing was done`,
-    );
+    throw notDone('no-such-page', `the path of a ${noun} must start with exactly ${base}`);
   }
   const text = path.slice(base.length, pathEnd(path));
   if (!text.includes('%')) return text;

@@ -8,7 +8,7 @@
 import { isUtf8 } from 'node:buffer';
 import { isTextAt } from '../../base/bytes.ts';
 import { hasJsonSyntax, withoutWhitespace } from '../../json/verbatim.ts';
-import { notWritten, Problem } from './problem.ts';
+import { notDone, notWritten, Problem } from './problem.ts';
 
 export type Representation = 'json' | 'text' | 'bytes';
 
@@ -67,7 +67,7 @@ export function utf8BodyOf(bytes: Uint8Array): Uint8Array {
   if (!isUtf16 && isUtf8(bytes))
     return isTextAt(bytes, 0, byteOrderMark) ? bytes.subarray(byteOrderMark.length) : bytes;
   const description = isUtf16 ? 'the body is UTF-16, and JSON is sent as UTF-8' : 'the body is not UTF-8';
-  throw new Problem('invalid', `${description}; nothing was done`, 'fail');
+  throw notDone('invalid', description);
 }
 
 /** Parses the JSON text of a request, whose size or number of members the caller has bounded. @throws Problem `invalid` */
@@ -80,7 +80,7 @@ export function parseJsonBody(text: string): unknown {
 }
 
 export function notJson(reason: string): Problem {
-  return new Problem('invalid', `the body is not JSON: ${reason}; nothing was done`, 'fail');
+  return notDone('invalid', `the body is not JSON: ${reason}`);
 }
 
 /**

@@ -32,7 +32,7 @@ import { promised } from '../promised.ts';
 import type { Authenticator } from './authentication.ts';
 import { idempotencyKeyOf } from './idempotency.ts';
 import { type Json, jsonResponse, problems } from './openapi-parts.ts';
-import { Problem } from './problem.ts';
+import { notDone, Problem } from './problem.ts';
 import { PER_OPERATION } from './route-access.ts';
 import { validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
@@ -72,9 +72,8 @@ export function addMessageRoutes(app: FastifyInstance, authenticator: Authentica
   app.post(MESSAGES_ROUTE, { ...PER_OPERATION, bodyLimit: MESSAGE_BYTES_MAX }, async (request) => {
     const { channel } = validate(publishQuery, request.query, 'query');
     if (idempotencyKeyOf(request) !== undefined) {
-      const detail =
-        'messages are not deduplicated, so Idempotency-Key is not supported here; nothing was done';
-      throw new Problem('invalid', detail, 'fail');
+      const detail = 'messages are not deduplicated, so Idempotency-Key is not supported here';
+      throw notDone('invalid', detail);
     }
     const payload = (request.body as Uint8Array | undefined) ?? BYTES_EMPTY;
     return {
@@ -86,10 +85,7 @@ export function addMessageRoutes(app: FastifyInstance, authenticator: Authentica
 function nameOf(text: string, bytesMax: number): ByteString {
   const name = utf8ByteString(text);
   if (name.length <= bytesMax) return name;
-  throw new Problem(
-    'invalid',
-    `the name has ${name.length} bytes, and the limit is ${bytesMax}; nothing was done`,
-  );
+  throw notDone('invalid', `the name has ${name.length} bytes, and the limit is ${bytesMax}`);
 }
 
 async function listen(
@@ -102,10 +98,7 @@ async function listen(
   const channels = [query.channel ?? []].flat().map((name) => nameOf(name, channelBytesMax));
   const patterns = [query.pattern ?? []].flat().map((name) => nameOf(name, PATTERN_CHARS_MAX));
   if (channels.length + patterns.length === 0) {
-    throw new Problem(
-      'invalid',
-      'specify a channel or pattern: ?channel=news, or ?pattern=news:*; nothing was done',
-    );
+    throw notDone('invalid', 'specify a channel or pattern: ?channel=news, or ?pattern=news:*');
   }
   if (streams.count >= streamsMax) {
     throw new Problem(

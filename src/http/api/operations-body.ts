@@ -9,7 +9,7 @@ import { BYTES_EMPTY } from '../../base/bytes.ts';
 import { splitBatch } from './batch-parser.ts';
 import { bytesOfBase64, bytesOfText } from './key.ts';
 import { compactJson, isJson, utf8BodyOf, WHITESPACE_BYTES_MAX } from './media.ts';
-import { notWritten, Problem } from './problem.ts';
+import { notDone, notWritten } from './problem.ts';
 import { BATCH_OPERATIONS_MAX, type OperationValue, validate } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
@@ -38,8 +38,8 @@ export function parseOperations<T>(
   noun: string,
 ): ParsedOperations<T> {
   if (!isJson(headers['content-type'])) {
-    const detail = `a ${noun} needs Content-Type: application/json; nothing was done`;
-    throw new Problem('unsupported-media-type', detail, 'fail');
+    const detail = `a ${noun} needs Content-Type: application/json`;
+    throw notDone('unsupported-media-type', detail);
   }
   const bytes = utf8BodyOf((body as Uint8Array | undefined) ?? BYTES_EMPTY);
   const { envelope, values } = splitBatch(bytes, BATCH_OPERATIONS_MAX);

@@ -18,7 +18,7 @@ import { rowKeyOf } from '../../rows/key.ts';
 import { BODY_TOMBSTONE, KIND_STRING, type RowBody } from '../../rows/row.ts';
 import { promised } from '../promised.ts';
 import type { Precondition } from './etag.ts';
-import { notWritten, Problem } from './problem.ts';
+import { notDone, notWritten, type Problem } from './problem.ts';
 import type { UserNode } from './user-node.ts';
 import { toHttpError } from './write-errors.ts';
 
@@ -203,11 +203,7 @@ export async function deleteKey(
   options: ResolvedRequestOptions,
 ): Promise<void> {
   if (condition.kind === 'absent')
-    throw new Problem(
-      'invalid',
-      'a delete cannot require that the key does not exist; nothing was done',
-      'fail',
-    );
+    throw notDone('invalid', 'a delete cannot require that the key does not exist');
   if (condition.kind === 'any' && isSiblingsPolicy(options.policy))
     await writeIf(node, key, BODY_TOMBSTONE, 'any', options);
   else await writeUnder(node, key, BODY_TOMBSTONE, condition, options);

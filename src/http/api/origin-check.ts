@@ -18,7 +18,7 @@
 
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
-import { Problem } from './problem.ts';
+import { notDone } from './problem.ts';
 
 export interface OriginCheckOptions {
   /**
@@ -80,9 +80,9 @@ export class OriginCheck {
    */
   checkSite(headers: IncomingHttpHeaders, host: string = headers.host ?? ''): void {
     if (!this.#isAcceptedHost(host)) {
-      throw new Problem(
+      throw notDone(
         'host-refused',
-        `"${host.slice(0, 100)}" is not a name of this node; add it to http.hosts if it is one; nothing was done`,
+        `"${host.slice(0, 100)}" is not a name of this node; add it to http.hosts if it is one`,
       );
     }
     const { origin } = headers;
@@ -92,9 +92,9 @@ export class OriginCheck {
     if (origin !== undefined && /^https?:\/\//i.test(origin)) {
       if (origin.replace(/^https?:\/\//i, '').toLowerCase() === host.toLowerCase()) return;
     }
-    throw new Problem(
+    throw notDone(
       'origin-refused',
-      'this request comes from a page of another site; add it to http.origins to allow it; nothing was done',
+      'this request comes from a page of another site; add it to http.origins to allow it',
     );
   }
 

@@ -131,6 +131,11 @@ export function notWritten(code: ProblemCode, reason: string): Problem {
   return new Problem(code, `${reason}; nothing was written`, 'fail');
 }
 
+/** Like `notWritten`, for any request. For a read, `withRequestOutcome` corrects the outcome. */
+export function notDone(code: ProblemCode, reason: string): Problem {
+  return new Problem(code, `${reason}; nothing was done`, 'fail');
+}
+
 /** The body of an error response. */
 export interface ProblemBody {
   readonly type: string;
@@ -197,19 +202,15 @@ export function problemOf(error: unknown): Problem | undefined {
   const { code, statusCode, message } = error as { code?: string; statusCode?: number; message?: string };
   switch (code) {
     case 'FST_ERR_CTP_BODY_TOO_LARGE':
-      return new Problem(
-        'body-too-large',
-        'the body exceeds the size limit of this route; nothing was done',
-        'fail',
-      );
+      return notDone('body-too-large', 'the body exceeds the size limit of this route');
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
-      return new Problem('unsupported-media-type', 'the content-type is malformed; nothing was done');
+      return notDone('unsupported-media-type', 'the content-type is malformed');
     case 'FST_ERR_CTP_INVALID_CONTENT_LENGTH':
-      return new Problem('invalid', 'the length of the body does not match content-length; nothing was done');
+      return notDone('invalid', 'the length of the body does not match content-length');
     default:
       // Any other client error that Fastify detects has a 4xx status.
       if (statusCode !== undefined && statusCode >= 400 && statusCode < 500) {
-        return new Problem('invalid', `${message ?? 'the request cannot be understood'}; nothing was done`);
+        return notDone('invalid', `${message ?? 'the request cannot be understood'}`);
       }
       return undefined;
   }

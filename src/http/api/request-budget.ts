@@ -7,7 +7,7 @@
 import { type Readable, Transform } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { BODY_BYTES_DEFAULT } from '../limits.ts';
-import { Problem } from './problem.ts';
+import { notDone, Problem } from './problem.ts';
 
 export interface DataApiLimits {
   /** Limit on in-flight requests. A request is in flight until its response has been read. */
@@ -37,8 +37,8 @@ export interface Charge {
 }
 
 function overloaded(): Problem {
-  const detail = 'this node has reached its limit of in-flight HTTP requests; nothing was done';
-  return new Problem('overloaded', detail, 'fail');
+  const detail = 'this node has reached its limit of in-flight HTTP requests';
+  return notDone('overloaded', detail);
 }
 
 export function responsesFullProblem(): Problem {

@@ -4,7 +4,7 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { RequestOptions } from '../../node/api/api.ts';
 import type { Policy } from '../../policy/policy.ts';
 import { POLICY_TTL_MS_MAX, requestPolicyFromText, timeMs } from '../../policy/policy-text.ts';
-import { notWritten, Problem } from './problem.ts';
+import { notDone, notWritten } from './problem.ts';
 import { type ConsistencyQuery, TIMEOUT_MS_MAX } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
 
@@ -58,10 +58,7 @@ function timeoutOf({ timeout }: ConsistencyQuery): Pick<RequestOptions, 'timeout
   if (timeout === undefined) return {};
   const timeoutMs = timeMs(timeout);
   if (timeoutMs !== undefined && timeoutMs >= 1 && timeoutMs <= TIMEOUT_MS_MAX) return { timeoutMs };
-  throw new Problem(
-    'invalid',
-    `the timeout must be between 1ms and ${TIMEOUT_MS_MAX / 1000}s; nothing was done`,
-  );
+  throw notDone('invalid', `the timeout must be between 1ms and ${TIMEOUT_MS_MAX / 1000}s`);
 }
 
 /** Returns the options for a single-key request. @throws CodedError `invalid` */

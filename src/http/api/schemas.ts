@@ -10,7 +10,7 @@ import { z } from 'zod';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { KeyJson } from './key.ts';
 import type { Representation } from './media.ts';
-import { Problem } from './problem.ts';
+import { notDone } from './problem.ts';
 
 /** Limit on the operations of a batch or transaction. */
 export const BATCH_OPERATIONS_MAX = 128;
@@ -408,7 +408,7 @@ export function validate<T>(schema: z.ZodType<T>, input: unknown, where: string)
     const text = (field === '' ? message : `${field}: ${message}`).slice(0, 200);
     return code === 'unrecognized_keys' && field === '' ? `${text}, expected ${namesOf(schema)}` : text;
   });
-  throw new Problem('invalid', `${where}: ${errors.join('; ')}; nothing was done`);
+  throw notDone('invalid', `${where}: ${errors.join('; ')}`);
 }
 
 /** Like `validate`, for a query whose parameters are all optional. Most requests have none. */

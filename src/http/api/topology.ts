@@ -13,7 +13,7 @@ import type { MemberAddress } from '../../topology/addresses.ts';
 import { encodeTopology } from '../../topology/codec.ts';
 import type { Authenticator } from './authentication.ts';
 import { memberIdOf, parseBody } from './body.ts';
-import { Problem } from './problem.ts';
+import { notDone } from './problem.ts';
 import { MEMBERSHIP, PUBLIC } from './route-access.ts';
 import { validate } from './schemas.ts';
 import { listsJson, type TopologyResponse, topologyResponse } from './topology-json.ts';
@@ -131,36 +131,26 @@ function machineIdOf(request: FastifyRequest): string {
   const machine = machineOf(id);
   if (id === machine) return id;
   const advice = `name ${machine}, or restart it with fewer processes`;
-  throw new Problem('invalid', `${id} is one process of ${machine}: ${advice}; nothing was done`, 'fail');
+  throw notDone('invalid', `${id} is one process of ${machine}: ${advice}`);
 }
 
 function joinOf(request: FastifyRequest, node: UserNode): TopologyRequest {
   const { cluster, clusterId, ...member } = parseBody(JOIN, request);
-  if (!node.info.cluster.hasState)
-    throw new Problem('unavailable', 'this node does not know its cluster yet; nothing was done', 'fail');
+  if (!node.info.cluster.hasState) throw notDone('unavailable', 'this node does not know its cluster yet');
   if (clusterId !== undefined && clusterId !== node.info.cluster.id) {
     const own = node.info.cluster.id === undefined ? 'no id yet' : `the id ${node.info.cluster.id}`;
-    throw new Problem(
-      'invalid',
-      `this cluster has ${own}, and not the id ${clusterId}; nothing was done`,
-      'fail',
-    );
+    throw notDone('invalid', `this cluster has ${own}, and not the id ${clusterId}`);
   }
   if (cluster !== undefined && cluster !== node.info.clusterName) {
-    throw new Problem(
+    throw notDone(
       'invalid',
-      `this is cluster "${node.info.clusterName}", and a node of "${cluster}" cannot join it; nothing was done`,
-      'fail',
+      `this is cluster "${node.info.clusterName}", and a node of "${cluster}" cannot join it`,
     );
   }
   // A single node may have been started without a peer port, and a joining node could not connect to it.
   const withoutPeerPort = node.info.topology.members.find(({ peerPort }) => peerPort === 0);
   if (withoutPeerPort !== undefined) {
-    throw new Problem(
-      'invalid',
-      `${withoutPeerPort.id} has no peer port: start it with ports.peer; nothing was done`,
-      'fail',
-    );
+    throw notDone('invalid', `${withoutPeerPort.id} has no peer port: start it with ports.peer`);
   }
   return { kind: 'join', member };
 }

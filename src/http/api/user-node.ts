@@ -55,7 +55,7 @@ import { ALL_DATA_NEEDS, commandNeed, databaseNeed, type Need, type Reported } f
 import { formatDenial } from '../../users/permissions.ts';
 import { promised } from '../promised.ts';
 import { IdempotentRequest, idempotencyKeyOf } from './idempotency.ts';
-import { Problem, problemOf } from './problem.ts';
+import { notDone, problemOf } from './problem.ts';
 import { type EquivalentCommand, LIST_POLICIES } from './route-access.ts';
 import { recordSteps } from './step-accesses.ts';
 import type { TopologySource } from './topology-json.ts';
@@ -155,7 +155,7 @@ export class UserNode implements Pick<PubSubApi, 'subscribe' | 'unsubscribe'> {
       { ...denial, context: 'toplevel', user, database, client },
       this.#node.wall(),
     );
-    throw new Problem('forbidden', `${formatDenial(denial, user)}; nothing was done`, 'fail');
+    throw notDone('forbidden', `${formatDenial(denial, user)}`);
   }
 
   /** Enforces the declaration of a route. @throws Problem `forbidden` */
