@@ -9,6 +9,7 @@ import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { Argument, Command, CommanderError, Option } from 'commander';
 import { installNativeCrc32 } from '../adapters/native-crc32.ts';
+import { InvalidAddress, TransferError } from '../transfer/errors.ts';
 import {
   addAutoscaleSettings,
   autoscaleCommand,
@@ -33,7 +34,7 @@ import {
   parseDatabase,
   seedOptionsOf,
 } from './cli/options.ts';
-import { fail } from './cli/output.ts';
+import { CommandFailure, fail } from './cli/output.ts';
 import { topCommand, usageCommand } from './cli/report-commands.ts';
 import { restoreCommand } from './cli/restore-command.ts';
 import { secretsCommand } from './cli/secrets-command.ts';
@@ -208,10 +209,8 @@ function statusCommand(): Command {
   return command.action(async (options: ParsedOptions) => {
     const { watch } = options;
     const seconds = watch === true ? watchSecondsDefault : watch === undefined ? undefined : Number(watch);
-    if (seconds !== undefined && !(seconds >= 0.1 && seconds <= 86_400)) {
-      process.exitCode = fail(`--watch ${watch}: expected seconds, from 0.1 to 86400`);
-      return;
-    }
+    if (seconds !== undefined && !(seconds >= 0.1 && seconds <= 86_400))
+      throw new CommandFailure(`--watch ${watch}: expected seconds, from 0.1 to 86400`);
     exitOnBrokenPipe();
     const { runStatus } = await import('./cli/status.ts');
     process.exitCode = await runStatus({
@@ -233,10 +232,8 @@ function repairCommand(): Command {
   return command.action(async (options: ParsedOptions) => {
     const partition = options.partition === undefined ? undefined : Number(options.partition);
     // `Number('')` is 0, so check the text itself.
-    if (partition !== undefined && !/^\d{1,9}$/.test(String(options.partition))) {
-      process.exitCode = fail(`--partition ${options.partition}: expected a number from 0`, EXIT.config);
-      return;
-    }
+    if (partition !== undefined && !/^\d{1,9}$/.test(String(options.partition)))
+      throw new CommandFailure(`--partition ${options.partition}: expected a number from 0`, EXIT.config);
     exitOnBrokenPipe();
     const { runRepair } = await import('./cli/repair.ts');
     process.exitCode = await runRepair({
@@ -306,23 +303,14 @@ function configCommand(): Command {
     const { config, problems, warnings } = loadConfig(sources);
     const all = [...unknownArguments(check), ...problems];
     for (const warning of warnings) process.stderr.write(`dure: warning: ${warning}\n`);
-    if (config === undefined || all.length > 0) {
-      process.exitCode = fail(formatProblems(all), EXIT.config);
-      return;
-    }
+    if (config === undefined || all.length > 0) throw new CommandFailure(formatProblems(all), EXIT.config);
     const { peerSecurityOf } = await import('./process/peer-security.ts');
     const security = peerSecurityOf(config, true);
-    if (security.kind === 'refused') {
-      process.exitCode = fail(security.problem, EXIT.config);
-      return;
-    }
+    if (security.kind === 'refused') throw new CommandFailure(security.problem, EXIT.config);
     const { previewDefaultPolicy } = await import('./process/default-policy.ts');
     const { standaloneProblem } = await import('./process/standalone.ts');
     const { problem = standaloneProblem(config), note } = await previewDefaultPolicy(config);
-    if (problem !== undefined) {
-      process.exitCode = fail(problem, EXIT.config);
-      return;
-    }
+    if (problem !== undefined) throw new CommandFailure(problem, EXIT.config);
     const { nodeId, clusterName, members, storage, dataDir, processes } = config;
     const count = members.length === 1 ? '1 member' : `${members.length} members`;
     process.stdout.write(
@@ -424,9 +412,13 @@ async function main(): Promise<void> {
   try {
     await program.parseAsync(process.argv);
   } catch (error) {
-    if (!(error instanceof CommanderError)) throw error;
-    process.exitCode = error.exitCode === 0 ? 0 : EXIT.config;
-    process.disconnect?.();
+    if (error instanceof CommandFailure) process.exitCode = fail(error.message, error.exitCode);
+    else if (error instanceof TransferError)
+      process.exitCode = fail(error.message, error instanceof InvalidAddress ? EXIT.config : EXIT.failed);
+    else if (error instanceof CommanderError) {
+      process.exitCode = error.exitCode === 0 ? 0 : EXIT.config;
+      process.disconnect?.();
+    } else throw error;
   }
 }
 

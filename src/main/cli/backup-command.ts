@@ -12,7 +12,6 @@ import {
   parseDatabase,
   parseRate,
   parser,
-  runTransfer,
   seedOptionsOf,
 } from './options.ts';
 import { addStoreOptions, storeOptionsOf } from './store-options.ts';
@@ -35,7 +34,7 @@ function requestOf(command: Command, location: string): Commands.RepositoryReque
 
 async function run(action: (commands: typeof Commands) => Promise<number>): Promise<void> {
   const commands = await import('./backup.ts');
-  await runTransfer(() => action(commands));
+  process.exitCode = await action(commands);
 }
 
 function listCommand(): Command {

@@ -8,7 +8,7 @@ import { COMMAND_NAMES } from '../../rows/feed-rows.ts';
 import { bytes, duration } from '../config/values.ts';
 import type { FollowOptions } from './changes-follow.ts';
 import { RepeatableOption } from './option-rules.ts';
-import { addSeedOptions, type ParsedOptions, parser, runTransfer, seedOptionsOf } from './options.ts';
+import { addSeedOptions, type ParsedOptions, parser, seedOptionsOf } from './options.ts';
 
 /** A bare number would be milliseconds, and is far more likely meant as hours or as a Unix time. */
 function durationOf(text: string, min: number): number | undefined {
@@ -67,16 +67,14 @@ function enableCommand(): Command {
   return addSeedOptions(command).action(async (options: ParsedOptions) => {
     const flags = command.opts<{ retention?: number; maxSize?: number; prefix?: ByteString[] }>();
     const { runChangesEnable } = await import('./changes.ts');
-    await runTransfer(() =>
-      runChangesEnable({
-        seeds: seedOptionsOf(options),
-        json: options.json === true,
-        isConfirmedAlready: options.yes === true,
-        retentionMs: flags.retention,
-        bytesMax: flags.maxSize,
-        prefixes: options.all === true ? [] : flags.prefix,
-      }),
-    );
+    process.exitCode = await runChangesEnable({
+      seeds: seedOptionsOf(options),
+      json: options.json === true,
+      isConfirmedAlready: options.yes === true,
+      retentionMs: flags.retention,
+      bytesMax: flags.maxSize,
+      prefixes: options.all === true ? [] : flags.prefix,
+    });
   });
 }
 
@@ -86,7 +84,7 @@ function disableCommand(): Command {
     .option('--yes', yesHelp);
   return addSeedOptions(command).action(async (options: ParsedOptions) => {
     const { runChangesDisable } = await import('./changes.ts');
-    await runTransfer(() => runChangesDisable(seedOptionsOf(options), options.yes === true));
+    process.exitCode = await runChangesDisable(seedOptionsOf(options), options.yes === true);
   });
 }
 
@@ -96,7 +94,7 @@ function statusCommand(): Command {
     .option('--json', 'print JSON');
   return addSeedOptions(command).action(async (options: ParsedOptions) => {
     const { runChangesStatus } = await import('./changes.ts');
-    await runTransfer(() => runChangesStatus(seedOptionsOf(options), options.json === true));
+    process.exitCode = await runChangesStatus(seedOptionsOf(options), options.json === true);
   });
 }
 
@@ -139,9 +137,14 @@ function followCommand(): Command {
     if (since !== undefined && typeof until === 'number' && until < since)
       command.error('error: --until is before --since');
     const { runChangesFollow } = await import('./changes-follow.ts');
-    await runTransfer(() =>
-      runChangesFollow({ seeds: seedOptionsOf(options), after, since, until, prefixes: prefix, names }),
-    );
+    process.exitCode = await runChangesFollow({
+      seeds: seedOptionsOf(options),
+      after,
+      since,
+      until,
+      prefixes: prefix,
+      names,
+    });
   });
 }
 

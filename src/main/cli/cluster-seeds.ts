@@ -15,7 +15,7 @@ import { formatProblems, loadConfig, type NodeConfig } from '../config/config.ts
 import { withoutLogin } from '../config/secrets.ts';
 import { withoutLineEnd } from '../config/text.ts';
 import { readClusterFile } from '../dev/files.ts';
-import type { Output } from './output.ts';
+import { CommandFailure, type Output } from './output.ts';
 
 /** Options that select the cluster and the login. */
 export interface SeedOptions {
@@ -48,39 +48,42 @@ export function findSeeds(options: SeedOptions, stderr: Output): readonly string
   }
 }
 
+/** Like `seedsOf`. @throws CommandFailure */
+export function requireSeeds(options: SeedOptions): readonly string[] {
+  try {
+    return seedsOf(options);
+  } catch (error) {
+    throw new CommandFailure((error as Error).message);
+  }
+}
+
 /**
- * Discovers the nodes and resolves the login. If no node responds, prints an error and returns undefined.
+ * Discovers the nodes and resolves the login.
  *
  * @param command the subcommand to name in the error message
+ * @throws CommandFailure if no node responds
  */
 export async function discoverNodes(
   options: SeedOptions,
   command: string,
-  stderr: Output,
-): Promise<{ nodes: readonly NodeReport[]; login: Login | undefined } | undefined> {
-  const seeds = findSeeds(options, stderr);
-  if (seeds === undefined) return undefined;
+): Promise<{ nodes: readonly NodeReport[]; login: Login | undefined }> {
+  const seeds = requireSeeds(options);
   const login = loginOf(options);
   const cluster = await fetchClusterStatus(seeds, discoveryTimeoutMs, login);
-  if (cluster.nodes.some(({ answer }) => answer !== undefined)) {
-    return { nodes: cluster.nodes, login };
-  }
-  stderr.write(formatNoResponse(cluster, command));
-  return undefined;
+  if (cluster.nodes.some(({ answer }) => answer !== undefined)) return { nodes: cluster.nodes, login };
+  throw new CommandFailure(describeNoResponse(cluster, command));
 }
 
 /** Like `discoverNodes`, for the nodes' topologies. */
 export async function discoverTopology(
   options: SeedOptions,
   command: string,
-): Promise<{ seeds: readonly string[]; login: Login | undefined; snapshot: TopologySnapshot } | undefined> {
-  const seeds = findSeeds(options, process.stderr);
-  if (seeds === undefined) return undefined;
+): Promise<{ seeds: readonly string[]; login: Login | undefined; snapshot: TopologySnapshot }> {
+  const seeds = requireSeeds(options);
   const login = loginOf(options);
   const snapshot = await fetchTopology(seeds, login, discoveryTimeoutMs);
   if (snapshot.answers.length > 0) return { seeds, login, snapshot };
-  process.stderr.write(formatNoResponse(snapshot, command));
-  return undefined;
+  throw new CommandFailure(describeNoResponse(snapshot, command));
 }
 
 /** Returns the data directory of `dure dev` if the options select that cluster, otherwise undefined. */

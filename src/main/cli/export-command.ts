@@ -1,14 +1,7 @@
 /** The options of `dure export`. */
 
 import { Command } from 'commander';
-import {
-  addSeedOptions,
-  type ParsedOptions,
-  parseDatabase,
-  parseRate,
-  runTransfer,
-  seedOptionsOf,
-} from './options.ts';
+import { addSeedOptions, type ParsedOptions, parseDatabase, parseRate, seedOptionsOf } from './options.ts';
 
 interface Flags {
   readonly for?: string;
@@ -37,18 +30,16 @@ export function exportCommand(): Command {
   return addSeedOptions(command).action(async (file: string) => {
     const flags = command.opts<Flags>();
     const { runExport } = await import('./export.ts');
-    await runTransfer(() =>
-      runExport({
-        seeds: seedOptionsOf(command.opts<ParsedOptions>()),
-        file,
-        server: flags.for,
-        database: flags.database,
-        bytesPerSecond: flags.rate,
-        dropsFieldExpiry: flags.dropFieldExpiry === true,
-        dropsSiblings: flags.dropSiblings === true,
-        withFunctions: flags.functions,
-        mayReplace: flags.force === true,
-      }),
-    );
+    process.exitCode = await runExport({
+      seeds: seedOptionsOf(command.opts<ParsedOptions>()),
+      file,
+      server: flags.for,
+      database: flags.database,
+      bytesPerSecond: flags.rate,
+      dropsFieldExpiry: flags.dropFieldExpiry === true,
+      dropsSiblings: flags.dropSiblings === true,
+      withFunctions: flags.functions,
+      mayReplace: flags.force === true,
+    });
   });
 }

@@ -5,7 +5,7 @@ import { InvalidAddress } from '../../transfer/errors.ts';
 import { isUrl } from '../../transfer/import/source-address.ts';
 import { withoutLineEnd } from '../config/text.ts';
 import type { ImportRequest } from './import.ts';
-import { addSeedOptions, type ParsedOptions, runTransfer, seedOptionsOf } from './options.ts';
+import { addSeedOptions, type ParsedOptions, seedOptionsOf } from './options.ts';
 
 const notes = `
 SOURCE is an RDB file or an append-only file, plain or compressed with gzip or zstd;
@@ -59,9 +59,12 @@ export function importCommand(): Command {
     .addHelpText('after', notes)
     .action(async (source: string, given: ParsedOptions) => {
       const { runImport } = await import('./import.ts');
-      await runTransfer(() => runImport(importOptionsOf(source, given, process.env), process));
-      // After a failure, a replication link or a retry may still be pending.
-      setTimeout(() => process.exit(), 1000).unref();
+      try {
+        process.exitCode = await runImport(importOptionsOf(source, given, process.env), process);
+      } finally {
+        // After a failure, a replication link or a retry may still be pending.
+        setTimeout(() => process.exit(), 1000).unref();
+      }
     });
 }
 

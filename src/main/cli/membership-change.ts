@@ -62,9 +62,7 @@ const adviceAfterMs = 3000;
 
 /** Requests a change and, unless `noWait` is set, watches it until it ends. Returns the exit code. */
 export async function runNodeChange(command: NodeCommand, options: NodeCommandOptions): Promise<number> {
-  const found = await discoverTopology(options, 'node list');
-  if (found === undefined) return EXIT.failed;
-  const { snapshot, login, seeds } = found;
+  const { snapshot, login, seeds } = await discoverTopology(options, 'node list');
   const resolved = command.kind === 'lost-site' ? removalOf(command, snapshot) : command;
   if (typeof resolved === 'string') return printProblems([resolved]);
   if (command.kind === 'site' && command.role !== 'new') {
@@ -169,7 +167,6 @@ function callOf(command: Exclude<NodeCommand, { kind: 'lost-site' }>): NodeCall 
 /** Prints the members. Returns the exit code. */
 export async function runNodeList(options: NodeCommandOptions): Promise<number> {
   const found = await discoverTopology(options, 'node list');
-  if (found === undefined) return EXIT.failed;
   const { answers, problems } = found.snapshot;
   const latest = answers[0]!;
   if (options.json) {
@@ -188,15 +185,13 @@ export async function runNodeList(options: NodeCommandOptions): Promise<number> 
 
 /** Watches the change in progress until it ends. Returns the exit code. */
 export async function runNodeWatch(options: NodeCommandOptions): Promise<number> {
-  const found = await discoverTopology(options, 'node list');
-  if (found === undefined) return EXIT.failed;
-  const latest = found.snapshot.answers[0]!;
+  const { seeds, login, snapshot } = await discoverTopology(options, 'node list');
+  const latest = snapshot.answers[0]!;
   if (latest.phase === 'steady') {
     if (options.json) printState(latest, true);
     else process.stdout.write(`No membership change is in progress. Epoch ${latest.epoch}.\n`);
     return 0;
   }
-  const { seeds, login } = found;
   const end = await watch({ seeds, login, change: latest.change, json: options.json });
   return end === 'done' ? 0 : EXIT.failed;
 }

@@ -9,7 +9,7 @@ import { describeLost, describeShare, type LostMajority } from '../../node/api/l
 import { EXIT } from '../exit-codes.ts';
 import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
 import { isConfirmed } from './confirmation.ts';
-import { fail } from './output.ts';
+import { CommandFailure, fail } from './output.ts';
 
 export interface AcceptLossOptions extends SeedOptions {
   readonly yes: boolean;
@@ -23,8 +23,7 @@ const wait = { maxMs: 30_000, everyMs: 200 } as const;
 
 /** Returns the exit code: 0 if no group refuses requests any more. */
 export async function runNodeAcceptLoss(options: AcceptLossOptions): Promise<number> {
-  const found = await discoverNodes(options, command, process.stderr);
-  if (found === undefined) return EXIT.failed;
+  const found = await discoverNodes(options, command);
   const reporting = reportingNodes(found.nodes);
   const status = reporting[0]?.answer;
   if (status?.lostMajority === undefined)
@@ -61,9 +60,13 @@ async function hasRefusalEnded(options: SeedOptions): Promise<boolean> {
     performance.now() < deadline;
     await delay(wait.everyMs)
   ) {
-    const found = await discoverNodes(options, command, process.stderr);
-    if (found === undefined) return false;
-    if (reportingNodes(found.nodes).length === 0) return true;
+    try {
+      if (reportingNodes((await discoverNodes(options, command)).nodes).length === 0) return true;
+    } catch (error) {
+      if (!(error instanceof CommandFailure)) throw error;
+      fail(error.message);
+      return false;
+    }
   }
   return false;
 }

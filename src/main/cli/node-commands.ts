@@ -6,7 +6,7 @@ import { EXIT } from '../exit-codes.ts';
 import { isConfirmed } from './confirmation.ts';
 import type { NodeCommand } from './membership-change.ts';
 import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
-import { fail } from './output.ts';
+import { CommandFailure } from './output.ts';
 
 /** Exit code after Ctrl-C. */
 const exitInterrupted = 130;
@@ -102,33 +102,29 @@ function addMemberOptions(command: Command): Command {
     .option('--weight <number>', 'its share of the data, relative to the others', '1');
 }
 
-/** Builds a member from the options. If they are invalid, prints an error and returns undefined. */
-function memberOf(id: string, options: ParsedOptions): TopologyMember | undefined {
-  const number = (name: string, value: unknown, min: number, max: number): number => {
-    const text = String(value);
-    const read = Number(text);
-    if (/^\d+(\.\d+)?$/.test(text) && read >= min && read <= max) return read;
-    throw new RangeError(`--${name} ${text}: expected a number from ${min} to ${max}`);
+/** @param name the option or argument, for the error message @throws CommandFailure */
+function numberOf(name: string, value: unknown, min: number, max: number): number {
+  const text = String(value);
+  const read = Number(text);
+  if (/^\d+(\.\d+)?$/.test(text) && read >= min && read <= max) return read;
+  throw new CommandFailure(`${name} ${text}: expected a number from ${min} to ${max}`, EXIT.config);
+}
+
+/** Builds a member from the options. @throws CommandFailure if they are invalid */
+function memberOf(id: string, options: ParsedOptions): TopologyMember {
+  const peerPort = numberOf('--peer-port', options.peerPort, 1, 65_535);
+  // The same default ports as in "dure start". A node whose ports differ from the registered ones does not
+  // start.
+  return {
+    id,
+    host: String(options.host),
+    peerPort,
+    respPort: numberOf('--resp-port', options.respPort ?? peerPort - portStep, 0, 65_535),
+    httpPort: numberOf('--http-port', options.httpPort ?? peerPort + portStep, 0, 65_535),
+    zone: String(options.zone),
+    ...(options.site === undefined ? {} : { site: String(options.site) }),
+    weight: numberOf('--weight', options.weight, 0.001, 1_000_000),
   };
-  try {
-    const peerPort = number('peer-port', options.peerPort, 1, 65_535);
-    // The same default ports as in "dure start". A node whose ports differ from the registered ones does not
-    // start.
-    return {
-      id,
-      host: String(options.host),
-      peerPort,
-      respPort: number('resp-port', options.respPort ?? peerPort - portStep, 0, 65_535),
-      httpPort: number('http-port', options.httpPort ?? peerPort + portStep, 0, 65_535),
-      zone: String(options.zone),
-      ...(options.site === undefined ? {} : { site: String(options.site) }),
-      weight: number('weight', options.weight, 0.001, 1_000_000),
-    };
-  } catch (error) {
-    if (!(error instanceof RangeError)) throw error;
-    process.exitCode = fail(error.message, EXIT.config);
-    return undefined;
-  }
 }
 
 function tokenCommand(): Command {
@@ -153,10 +149,9 @@ function joinCommand(): Command {
         'need this\n' +
         'command. Use it to register the node first and start its process (with --join) afterwards.',
     )
-    .action(async (id: string, options: ParsedOptions) => {
-      const member = memberOf(id, options);
-      if (member !== undefined) await change({ kind: 'join', member }, options);
-    });
+    .action((id: string, options: ParsedOptions) =>
+      change({ kind: 'join', member: memberOf(id, options) }, options),
+    );
 }
 
 function leaveCommand(): Command {
@@ -211,7 +206,6 @@ function replaceCommand(): Command {
     .option('--yes', 'do not ask for confirmation')
     .action(async (id: string, newId: string, options: ParsedOptions) => {
       const member = memberOf(newId, options);
-      if (member === undefined) return;
       if (!skipsConfirmation(options) && !(await isConfirmed(removeWarning, `Is ${id} permanently gone`)))
         return;
       await change({ kind: 'replace', id, member }, options);
@@ -235,14 +229,9 @@ function weightCommand(): Command {
   return changeCommand('weight', 'change the share of the data that a node holds')
     .argument('<id>', 'node ID')
     .argument('<weight>', 'relative to the others: a node of weight 2 holds twice as much as one of weight 1')
-    .action(async (id: string, weight: string, options: ParsedOptions) => {
-      const value = Number(weight);
-      if (!/^\d+(\.\d+)?$/.test(weight) || value < 0.001 || value > 1_000_000) {
-        process.exitCode = fail(`weight ${weight}: expected a number from 0.001 to 1000000`, EXIT.config);
-        return;
-      }
-      await change({ kind: 'weight', id, weight: value }, options);
-    });
+    .action((id: string, weight: string, options: ParsedOptions) =>
+      change({ kind: 'weight', id, weight: numberOf('weight', weight, 0.001, 1_000_000) }, options),
+    );
 }
 
 function drainCommand(): Command {

@@ -30,7 +30,6 @@ export async function runNodeDrain(options: DrainOptions): Promise<number> {
   const graceMs = read(grace);
   if (graceMs === undefined) return fail(`--grace ${grace}: expected ${expected}`, EXIT.config);
   const found = await discoverTopology(options, `node drain ${id}`);
-  if (found === undefined) return EXIT.failed;
   const { cluster, members } = found.snapshot.answers[0]!;
   const { host, httpPort } = members.find((member) => member.id === id) ?? {};
   if (host === undefined || httpPort === undefined)

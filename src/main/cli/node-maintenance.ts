@@ -25,8 +25,7 @@ export async function runNodeMaintenance(options: MaintenanceOptions): Promise<n
   const durationMs = length === 'off' ? 0 : typedMs;
   if (durationMs === undefined)
     return fail(`${length}: expected "off", or a duration from 1s to 30d, such as 2h`, EXIT.config);
-  const found = await discoverNodes(options, `node maintenance ${length}`, process.stderr);
-  if (found === undefined) return EXIT.failed;
+  const found = await discoverNodes(options, `node maintenance ${length}`);
   const responding = found.nodes.filter(({ answer }) => answer !== undefined);
   const request = { path: '/v1/maintenance', method: 'PUT', body: { durationMs }, timeoutMs } as const;
   const reply = await callWithFailover<MaintenanceWindow>(responding, request, found.login);

@@ -17,8 +17,7 @@ export interface TokenOptions extends SeedOptions {
 /** Returns the exit code. Only the token goes to stdout, for scripts; the explanation goes to stderr. */
 export async function runNodeToken(options: TokenOptions): Promise<number> {
   const { id, json } = options;
-  const found = await discoverNodes(options, 'node token', process.stderr);
-  if (found === undefined) return EXIT.failed;
+  const found = await discoverNodes(options, 'node token');
   const body = id === undefined ? {} : { id };
   const call = { path: '/v1/nodes/token', method: 'POST', body, isSecret: true } as const;
   const own = found.nodes.filter(({ foreignId }) => foreignId === undefined);

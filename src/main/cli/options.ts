@@ -2,11 +2,8 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
-import { InvalidAddress, TransferError } from '../../transfer/errors.ts';
 import { bytes, type ValueType } from '../config/values.ts';
-import { EXIT } from '../exit-codes.ts';
 import type { SeedOptions } from './cluster-seeds.ts';
-import { fail } from './output.ts';
 
 export const configOption = (): Option =>
   new Option('-c, --config <file>', 'YAML configuration file').env('DURE_CONFIG');
@@ -17,16 +14,6 @@ export function exitOnBrokenPipe(): void {
     if (error.code !== 'EPIPE') throw error;
     process.exit(0);
   });
-}
-
-/** Runs a command that resolves to its exit code. A `TransferError` is printed without a stack trace. */
-export async function runTransfer(run: () => Promise<number>): Promise<void> {
-  try {
-    process.exitCode = await run();
-  } catch (error) {
-    if (!(error instanceof TransferError)) throw error;
-    process.exitCode = fail(error.message, error instanceof InvalidAddress ? EXIT.config : EXIT.failed);
-  }
 }
 
 /** Named like the node's setting, so that a command run in a node's environment needs no flags. */

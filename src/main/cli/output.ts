@@ -13,6 +13,16 @@ export interface Output {
 /** Erases a terminal and its scrollback. */
 export const CLEAR_SCREEN = '\x1b[H\x1b[2J\x1b[3J';
 
+/** Ends a command. `main` prints the message without a stack trace. */
+export class CommandFailure extends Error {
+  readonly exitCode: number;
+
+  constructor(message: string, exitCode: number = EXIT.failed) {
+    super(message);
+    this.exitCode = exitCode;
+  }
+}
+
 /** Prints an error, and returns the exit code. */
 export function fail(message: string, exitCode: number = EXIT.failed): number {
   process.stderr.write(`dure: ${message}\n`);

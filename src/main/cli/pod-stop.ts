@@ -7,7 +7,7 @@ import { type Pod, prepareToStop } from '../../autoscaler/pod-stop.ts';
 import { tlsOfLogin } from '../../http/client/http-call.ts';
 import { fetchClusterStatus } from '../../http/client/status-fetch.ts';
 import { EXIT } from '../exit-codes.ts';
-import { findSeeds, loginOf, type SeedOptions } from './cluster-seeds.ts';
+import { loginOf, requireSeeds, type SeedOptions } from './cluster-seeds.ts';
 import { fail } from './output.ts';
 
 export interface PodStopOptions extends Pod, SeedOptions {
@@ -20,8 +20,7 @@ const pollMs = 1000;
 
 /** Returns the exit code: 0 if the node has left the cluster. Otherwise it remains a member. */
 export async function runPodStop(options: PodStopOptions): Promise<number> {
-  const seeds = findSeeds(options, process.stderr);
-  if (seeds === undefined) return EXIT.failed;
+  const seeds = requireSeeds(options);
   const { id, statefulSet, namespace } = options;
   const login = loginOf(options);
   try {

@@ -32,8 +32,7 @@ export async function runPolicyList(
   out: Output = process.stdout,
   stderr: Output = process.stderr,
 ): Promise<number> {
-  const found = await discoverNodes(options, 'policy list', stderr);
-  if (found === undefined) return EXIT.failed;
+  const found = await discoverNodes(options, 'policy list');
   const reports = await Promise.all(
     found.nodes.map(async (node): Promise<NodePolicies> => {
       const { id, address } = node;
@@ -67,8 +66,7 @@ export async function runPolicyChange(
   out: Output = process.stdout,
   stderr: Output = process.stderr,
 ): Promise<number> {
-  const found = await discoverNodes(options, 'policy list', stderr);
-  if (found === undefined) return EXIT.failed;
+  const found = await discoverNodes(options, 'policy list');
   const { prefix, policyText, database } = options;
   const query = new URLSearchParams({
     ...(database === 0 ? {} : { db: String(database) }),

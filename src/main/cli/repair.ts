@@ -35,9 +35,7 @@ export interface RepairSum
 
 /** Returns the exit code: 0 if all selected replicas are equal at the end. */
 export async function runRepair(options: RepairOptions): Promise<number> {
-  const found = await discoverNodes(options, 'repair', process.stderr);
-  if (found === undefined) return EXIT.failed;
-  const { nodes, login } = found;
+  const { nodes, login } = await discoverNodes(options, 'repair');
   const reachable = nodes.filter(({ answer }) => answer !== undefined);
   const count = reachable[0]!.answer!.partitions.count;
   if (options.partition !== undefined && options.partition >= count)

@@ -26,8 +26,7 @@ export async function runReport(kind: ReportKind, options: ReportOptions): Promi
   const { stdout: out, stderr } = process;
   const progress = new ProgressLine(stderr);
   for (let isFirst = true; ; isFirst = false) {
-    const found = await discoverNodes(options, kind, stderr);
-    if (found === undefined) return EXIT.failed;
+    const found = await discoverNodes(options, kind);
     if (isFirst && stderr.isTTY === true) progress.show(`Sampling for up to ${options.query.seconds} s…`);
     const report = await fetchReport(kind, options.query, found.nodes, found.login);
     progress.clear();

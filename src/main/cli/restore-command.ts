@@ -5,7 +5,7 @@ import { utf8ByteString } from '../../base/bytes.ts';
 import { type RestoreOptions, SECTIONS } from '../../transfer/restore/options.ts';
 import type { RestorePoint } from '../../transfer/restore/point-in-time/choice.ts';
 import { RepeatableOption } from './option-rules.ts';
-import { addSeedOptions, type ParsedOptions, parseDatabase, runTransfer, seedOptionsOf } from './options.ts';
+import { addSeedOptions, type ParsedOptions, parseDatabase, seedOptionsOf } from './options.ts';
 import { parseRestorePoint } from './restore-point.ts';
 import { addStoreOptions, storeOptionsOf } from './store-options.ts';
 
@@ -95,10 +95,7 @@ export function restoreCommand(): Command {
     const source = { location, store: storeOptionsOf(given), id: flags.backup };
     const request = { ...source, json: flags.json === true, seeds: seedOptionsOf(given), options };
     const { at, yes = false } = flags;
-    await runTransfer(async () =>
-      at === undefined
-        ? (await import('./restore.ts')).runRestore(request)
-        : (await import('./restore-at.ts')).runRestoreAt(request, at, yes),
-    );
+    if (at === undefined) process.exitCode = await (await import('./restore.ts')).runRestore(request);
+    else process.exitCode = await (await import('./restore-at.ts')).runRestoreAt(request, at, yes);
   });
 }

@@ -12,10 +12,9 @@ import { keyLabel } from '../../base/key-label.ts';
 import type { ListsJson, TopologyMemberJson, TopologyResponse } from '../../http/api/topology-json.ts';
 import { callNode } from '../../http/client/api-call.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
-import { EXIT } from '../exit-codes.ts';
-import { findSeeds, formatNoResponse, loginOf, type SeedOptions } from './cluster-seeds.ts';
+import { describeNoResponse, loginOf, requireSeeds, type SeedOptions } from './cluster-seeds.ts';
 import { changeName } from './node-view.ts';
-import { isColored } from './output.ts';
+import { fail, isColored } from './output.ts';
 
 export interface RingOptions extends SeedOptions {
   readonly json: boolean;
@@ -52,8 +51,7 @@ const colors: readonly number[] = [39, 208, 41, 205, 220, 141, 45, 203, 113, 174
 
 /** Returns the exit code. */
 export async function runRing(options: RingOptions): Promise<number> {
-  const seeds = findSeeds(options, process.stderr);
-  if (seeds === undefined) return EXIT.failed;
+  const seeds = requireSeeds(options);
   const login = loginOf(options);
   const problems: string[] = [];
   let best: TopologyResponse | undefined;
@@ -64,10 +62,7 @@ export async function runRing(options: RingOptions): Promise<number> {
     if (!('body' in reply)) problems.push(reply.problem);
     else if (best === undefined || reply.body.epoch > best.epoch) best = reply.body;
   }
-  if (best?.lists === undefined) {
-    process.stderr.write(formatNoResponse({ problems }, 'ring'));
-    return EXIT.failed;
-  }
+  if (best?.lists === undefined) return fail(describeNoResponse({ problems }, 'ring'));
   const location = options.key === undefined ? undefined : locateKey(best, best.lists, options.key);
   if (options.json) {
     process.stdout.write(

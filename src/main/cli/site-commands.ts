@@ -1,7 +1,6 @@
 /** `dure site`: adds, removes and lists the sites of a cluster. See docs/operating/sites.md. */
 
 import { Command } from 'commander';
-import { EXIT } from '../exit-codes.ts';
 import { isConfirmed } from './confirmation.ts';
 import { baseCommand, change, changeCommand } from './node-commands.ts';
 import { exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
@@ -37,11 +36,7 @@ function addCommand(): Command {
 /** A removal by force begins a new change feed. Without a majority the feed cannot be read, so any record may be unarchived. */
 async function isFeedLossAccepted(options: ParsedOptions): Promise<boolean> {
   const { discoverNodes } = await import('./cluster-seeds.ts');
-  const found = await discoverNodes(seedOptionsOf(options), 'site remove', process.stderr);
-  if (found === undefined) {
-    process.exitCode = EXIT.failed;
-    return false;
-  }
+  const found = await discoverNodes(seedOptionsOf(options), 'site remove');
   if (found.nodes.every(({ answer }) => answer?.changes === undefined)) return true;
   return await isConfirmed(
     '--force may begin a new change feed, which deletes its records. "dure restore --at" cannot restore those that no backup has archived.\n',

@@ -273,9 +273,10 @@ describe('dure policy set and unset', () => {
   });
 
   it('reports that no node responds, or that none serves requests', async () => {
-    const silent = await change('127.0.0.1:1', 'a', 'PC/EC');
-    assert.equal(silent.code, 1);
-    assert.match(silent.stderr, /no node answers:\n {2}127\.0\.0\.1:1: nothing listens there/);
+    await assert.rejects(change('127.0.0.1:1', 'a', 'PC/EC'), {
+      exitCode: 1,
+      message: /no node answers:\n {2}127\.0\.0\.1:1: nothing listens there/,
+    });
     const statuses = new Statuses();
     for (const answer of statuses.answers) answer.fault = 'it is starting';
     const { requests, node } = await cluster(() => 'cut', statuses);
