@@ -27,12 +27,12 @@ import { nodeCommand, ringCommand } from './cli/node-commands.ts';
 import { refuseDroppedOptions } from './cli/option-rules.ts';
 import {
   addSeedOptions,
+  commonOptionsOf,
   configOption,
   exitOnBrokenPipe,
   flagsOf,
   type ParsedOptions,
   parseDatabase,
-  seedOptionsOf,
 } from './cli/options.ts';
 import { CommandFailure, fail } from './cli/output.ts';
 import { topCommand, usageCommand } from './cli/report-commands.ts';
@@ -214,8 +214,7 @@ function statusCommand(): Command {
     exitOnBrokenPipe();
     const { runStatus } = await import('./cli/status.ts');
     process.exitCode = await runStatus({
-      ...seedOptionsOf(options),
-      json: options.json === true,
+      ...commonOptionsOf(options),
       storage: options.storage === true,
       all: options.all === true,
       check: options.check === true,
@@ -236,11 +235,7 @@ function repairCommand(): Command {
       throw new CommandFailure(`--partition ${options.partition}: expected a number from 0`, EXIT.config);
     exitOnBrokenPipe();
     const { runRepair } = await import('./cli/repair.ts');
-    process.exitCode = await runRepair({
-      ...seedOptionsOf(options),
-      partition,
-      json: options.json === true,
-    });
+    process.exitCode = await runRepair({ ...commonOptionsOf(options), partition });
   });
 }
 
@@ -251,7 +246,7 @@ function policyCommand(): Command {
   list.action(async (options: ParsedOptions) => {
     exitOnBrokenPipe();
     const { runPolicyList } = await import('./cli/policy.ts');
-    process.exitCode = await runPolicyList({ ...seedOptionsOf(options), json: options.json === true });
+    process.exitCode = await runPolicyList(commonOptionsOf(options));
   });
   const change = async (
     prefix: string,
@@ -260,32 +255,32 @@ function policyCommand(): Command {
   ): Promise<void> => {
     exitOnBrokenPipe();
     const { runPolicyChange } = await import('./cli/policy.ts');
-    const json = options.json === true;
     const database = Number(options.database ?? 0);
-    const request = { json, prefix, policyText, database, force: options.force === true };
-    process.exitCode = await runPolicyChange({ ...seedOptionsOf(options), ...request });
+    const request = { prefix, policyText, database, force: options.force === true };
+    process.exitCode = await runPolicyChange({ ...commonOptionsOf(options), ...request });
   };
-  const forceHelp = 'make the change although a member is unreachable; its updates of these keys may be lost';
-  const set = addSeedOptions(new Command('set'))
-    .description('set the policy of the keys that begin with a prefix, on all nodes')
-    .argument('<prefix>', '"" for the default')
+  const changeCommand = (name: string, description: string): Command =>
+    addSeedOptions(new Command(name))
+      .description(description)
+      .argument('<prefix>', '"" for the default')
+      .option('--database <number>', 'database number (default: 0)', parseDatabase)
+      .option(
+        '--force',
+        'make the change although a member is unreachable; its updates of these keys may be lost',
+      )
+      .option('--json', 'print JSON');
+  const set = changeCommand('set', 'set the policy of the keys that begin with a prefix, on all nodes')
     .argument(
       '<words...>',
       'PA/EL, PA/EC, PC/EL, PC/EC, or R=1 W=3 STRICT; then modifiers, such as SIBLINGS TTL=30s',
     )
-    .option('--database <number>', 'database number (default: 0)', parseDatabase)
-    .option('--force', forceHelp)
-    .option('--json', 'print JSON');
-  set.action((prefix: string, policyText: string[], options: ParsedOptions) =>
-    change(prefix, policyText.join(' '), options),
-  );
-  const unset = addSeedOptions(new Command('unset'))
-    .description('remove a policy that was set at run time, so that the configured one applies again')
-    .argument('<prefix>', '"" for the default')
-    .option('--database <number>', 'database number (default: 0)', parseDatabase)
-    .option('--force', forceHelp)
-    .option('--json', 'print JSON');
-  unset.action((prefix: string, options: ParsedOptions) => change(prefix, undefined, options));
+    .action((prefix: string, words: string[], options: ParsedOptions) =>
+      change(prefix, words.join(' '), options),
+    );
+  const unset = changeCommand(
+    'unset',
+    'remove a policy that was set at run time, so that the configured one applies again',
+  ).action((prefix: string, options: ParsedOptions) => change(prefix, undefined, options));
   return new Command('policy')
     .description('show and change the consistency policies of key prefixes in a running cluster')
     .addCommand(list)
@@ -359,9 +354,12 @@ function tuned(command: Command): Command {
   });
 }
 
-function hideValuesInErrors(command: Command): void {
+/** Makes the usage errors of a command and its subcommands throw, hide values, and name the help. */
+function configureErrors(command: Command, path: string): void {
+  const advice = `(${path} --help ${command.parent === null ? 'lists the commands' : 'shows the usage'})`;
+  command.exitOverride().showHelpAfterError(advice);
   command.configureOutput({ outputError: (text, write) => write(withoutValues(text)) });
-  for (const inner of command.commands) hideValuesInErrors(inner);
+  for (const inner of command.commands) configureErrors(inner, `${path} ${inner.name()}`);
 }
 
 /** The error of opening a file has its path, which must therefore not be a private key. */
@@ -377,7 +375,6 @@ async function main(): Promise<void> {
   const program = new Command('dure')
     .description('Dure: a distributed key-value store that speaks the Redis protocol')
     .version(VERSION, '-v, --version')
-    .showHelpAfterError('(dure --help lists the commands)')
     .addCommand(devCommand())
     .addCommand(startCommand())
     .addCommand(processCommand(), { hidden: true })
@@ -398,17 +395,9 @@ async function main(): Promise<void> {
     .addCommand(podStopCommand())
     .addCommand(configCommand())
     .addCommand(completionCommand());
-  program.exitOverride();
-  hideValuesInErrors(program);
+  configureErrors(program, 'dure');
   refuseDroppedOptions(program);
   program.hook('preAction', (_, command) => refuseKeysAsPaths(command));
-  for (const command of program.commands) {
-    command.exitOverride().showHelpAfterError(`(dure ${command.name()} --help shows the usage)`);
-    for (const inner of command.commands) {
-      const advice = `(dure ${command.name()} ${inner.name()} --help shows the usage)`;
-      inner.exitOverride().showHelpAfterError(advice);
-    }
-  }
   try {
     await program.parseAsync(process.argv);
   } catch (error) {

@@ -8,7 +8,7 @@ import { COMMAND_NAMES } from '../../rows/feed-rows.ts';
 import { bytes, duration } from '../config/values.ts';
 import type { FollowOptions } from './changes-follow.ts';
 import { RepeatableOption } from './option-rules.ts';
-import { addSeedOptions, type ParsedOptions, parser, seedOptionsOf } from './options.ts';
+import { addSeedOptions, commonOptionsOf, type ParsedOptions, parser, seedOptionsOf } from './options.ts';
 
 /** A bare number would be milliseconds, and is far more likely meant as hours or as a Unix time. */
 function durationOf(text: string, min: number): number | undefined {
@@ -68,8 +68,7 @@ function enableCommand(): Command {
     const flags = command.opts<{ retention?: number; maxSize?: number; prefix?: ByteString[] }>();
     const { runChangesEnable } = await import('./changes.ts');
     process.exitCode = await runChangesEnable({
-      seeds: seedOptionsOf(options),
-      json: options.json === true,
+      ...commonOptionsOf(options),
       isConfirmedAlready: options.yes === true,
       retentionMs: flags.retention,
       bytesMax: flags.maxSize,

@@ -10,13 +10,11 @@ import { fieldOf, listOf, textOf } from '../../transfer/replies.ts';
 import type { Argument } from '../../transfer/resp-connection.ts';
 import { EXIT } from '../exit-codes.ts';
 import { feedLines, uncoveredLines } from './changes-view.ts';
-import type { SeedOptions } from './cluster-seeds.ts';
+import type { CommonOptions, SeedOptions } from './cluster-seeds.ts';
 import { openSelectedCluster } from './open-cluster.ts';
 import { isLossAccepted, LOSS_BY_DISABLING, lossByOptions } from './unarchived-changes.ts';
 
-export interface EnableOptions {
-  readonly seeds: SeedOptions;
-  readonly json: boolean;
+export interface EnableOptions extends CommonOptions {
   readonly isConfirmedAlready: boolean;
   readonly retentionMs: number | undefined;
   readonly bytesMax: number | undefined;
@@ -62,15 +60,9 @@ async function run(
   return 0;
 }
 
-export function runChangesEnable({
-  seeds,
-  json,
-  isConfirmedAlready,
-  retentionMs,
-  bytesMax,
-  prefixes,
-}: EnableOptions): Promise<number> {
-  return run(seeds, 'enable', async (cluster) => {
+export function runChangesEnable(options: EnableOptions): Promise<number> {
+  const { json, isConfirmedAlready, retentionMs, bytesMax, prefixes } = options;
+  return run(options, 'enable', async (cluster) => {
     const before = await describeFeed(cluster);
     const loss = before && lossByOptions(before, { retentionMs, bytesMax, prefixes }, Date.now());
     if (loss !== undefined && !isConfirmedAlready && !(await isLossAccepted(cluster, loss))) return undefined;

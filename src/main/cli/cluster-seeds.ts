@@ -35,6 +35,11 @@ export interface SeedOptions {
   readonly environment: NodeJS.ProcessEnv;
 }
 
+/** The options that most commands share. */
+export interface CommonOptions extends SeedOptions {
+  readonly json: boolean;
+}
+
 const defaultAddress = '127.0.0.1:8371';
 const discoveryTimeoutMs = 2000;
 

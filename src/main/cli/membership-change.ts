@@ -21,7 +21,7 @@ import {
 import type { SiteRole } from '../../ring/sites.ts';
 import type { TopologyMember } from '../../topology/topology.ts';
 import { EXIT } from '../exit-codes.ts';
-import { discoverTopology, type SeedOptions } from './cluster-seeds.ts';
+import { type CommonOptions, discoverTopology } from './cluster-seeds.ts';
 import {
   type ChangeOutcome,
   changeLine,
@@ -34,8 +34,7 @@ import {
 import { ProgressLine } from './progress-line.ts';
 import { defaultPolicyCost } from './site-default.ts';
 
-export interface NodeCommandOptions extends SeedOptions {
-  readonly json: boolean;
+export interface NodeCommandOptions extends CommonOptions {
   /** Exit as soon as the change has begun. */
   readonly noWait: boolean;
   /** Only print what would move. */
@@ -165,7 +164,7 @@ function callOf(command: Exclude<NodeCommand, { kind: 'lost-site' }>): NodeCall 
 }
 
 /** Prints the members. Returns the exit code. */
-export async function runNodeList(options: NodeCommandOptions): Promise<number> {
+export async function runNodeList(options: CommonOptions): Promise<number> {
   const found = await discoverTopology(options, 'node list');
   const { answers, problems } = found.snapshot;
   const latest = answers[0]!;
@@ -184,7 +183,7 @@ export async function runNodeList(options: NodeCommandOptions): Promise<number> 
 }
 
 /** Watches the change in progress until it ends. Returns the exit code. */
-export async function runNodeWatch(options: NodeCommandOptions): Promise<number> {
+export async function runNodeWatch(options: CommonOptions): Promise<number> {
   const { seeds, login, snapshot } = await discoverTopology(options, 'node list');
   const latest = snapshot.answers[0]!;
   if (latest.phase === 'steady') {

@@ -7,13 +7,12 @@ import type { NodeReport } from '../../http/client/status-fetch.ts';
 import type { StatusResponse } from '../../http/status.ts';
 import { describeLost, describeShare, type LostMajority } from '../../node/api/lost-majority.ts';
 import { EXIT } from '../exit-codes.ts';
-import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
+import { type CommonOptions, discoverNodes, type SeedOptions } from './cluster-seeds.ts';
 import { isConfirmed } from './confirmation.ts';
 import { CommandFailure, fail } from './output.ts';
 
-export interface AcceptLossOptions extends SeedOptions {
+export interface AcceptLossOptions extends CommonOptions {
   readonly yes: boolean;
-  readonly json: boolean;
 }
 
 const command = 'node accept-loss';

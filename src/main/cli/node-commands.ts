@@ -5,7 +5,7 @@ import type { TopologyMember } from '../../topology/topology.ts';
 import { EXIT } from '../exit-codes.ts';
 import { isConfirmed } from './confirmation.ts';
 import type { NodeCommand } from './membership-change.ts';
-import { addSeedOptions, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
+import { addSeedOptions, commonOptionsOf, exitOnBrokenPipe, type ParsedOptions } from './options.ts';
 import { CommandFailure } from './output.ts';
 
 /** Exit code after Ctrl-C. */
@@ -54,10 +54,8 @@ export async function change(
     process.exit(exitInterrupted);
   });
   const { runNodeChange } = await import('./membership-change.ts');
-  const json = options.json === true;
   process.exitCode = await runNodeChange(command, {
-    ...seedOptionsOf(options),
-    json,
+    ...commonOptionsOf(options),
     noWait: options.wait === false,
     plan: options.plan === true,
   });
@@ -68,11 +66,7 @@ function listCommand(): Command {
     async (options: ParsedOptions) => {
       exitOnBrokenPipe();
       const { runNodeList } = await import('./membership-change.ts');
-      process.exitCode = await runNodeList({
-        ...seedOptionsOf(options),
-        json: options.json === true,
-        noWait: true,
-      });
+      process.exitCode = await runNodeList(commonOptionsOf(options));
     },
   );
 }
@@ -82,11 +76,7 @@ function watchCommand(): Command {
     async (options: ParsedOptions) => {
       exitOnBrokenPipe();
       const { runNodeWatch } = await import('./membership-change.ts');
-      process.exitCode = await runNodeWatch({
-        ...seedOptionsOf(options),
-        json: options.json === true,
-        noWait: false,
-      });
+      process.exitCode = await runNodeWatch(commonOptionsOf(options));
     },
   );
 }
@@ -135,7 +125,7 @@ function tokenCommand(): Command {
     .argument('[id]', 'ID of a member that has lost its certificate; omit it for a joining node')
     .action(async (id: string | undefined, options: ParsedOptions) => {
       const { runNodeToken } = await import('./node-token.ts');
-      process.exitCode = await runNodeToken({ ...seedOptionsOf(options), id, json: options.json === true });
+      process.exitCode = await runNodeToken({ ...commonOptionsOf(options), id });
     });
 }
 
@@ -217,11 +207,7 @@ function acceptLossCommand(): Command {
     .option('--yes', 'do not ask for confirmation')
     .action(async (options: ParsedOptions) => {
       const { runNodeAcceptLoss } = await import('./node-accept-loss.ts');
-      process.exitCode = await runNodeAcceptLoss({
-        ...seedOptionsOf(options),
-        yes: options.yes === true,
-        json: options.json === true,
-      });
+      process.exitCode = await runNodeAcceptLoss({ ...commonOptionsOf(options), yes: options.yes === true });
     });
 }
 
@@ -247,9 +233,11 @@ function drainCommand(): Command {
     )
     .action(async (id: string, options: ParsedOptions) => {
       const { runNodeDrain } = await import('./node-drain.ts');
-      const grace = String(options.grace);
-      const json = options.json === true;
-      process.exitCode = await runNodeDrain({ ...seedOptionsOf(options), id, grace, json });
+      process.exitCode = await runNodeDrain({
+        ...commonOptionsOf(options),
+        id,
+        grace: String(options.grace),
+      });
     });
 }
 
@@ -258,11 +246,7 @@ function maintenanceCommand(): Command {
     .argument('<duration>', 'such as 2h, from now on; "off" ends the window')
     .action(async (length: string, options: ParsedOptions) => {
       const { runNodeMaintenance } = await import('./node-maintenance.ts');
-      process.exitCode = await runNodeMaintenance({
-        ...seedOptionsOf(options),
-        length,
-        json: options.json === true,
-      });
+      process.exitCode = await runNodeMaintenance({ ...commonOptionsOf(options), length });
     });
 }
 
@@ -279,6 +263,6 @@ export function ringCommand(): Command {
     .action(async (key: string | undefined, options: ParsedOptions) => {
       exitOnBrokenPipe();
       const { runRing } = await import('./ring.ts');
-      process.exitCode = await runRing({ ...seedOptionsOf(options), json: options.json === true, key });
+      process.exitCode = await runRing({ ...commonOptionsOf(options), key });
     });
 }

@@ -10,14 +10,13 @@ import { type DrainResponse, GRACE_MS_MAX } from '../../http/api/drain.ts';
 import { callNode } from '../../http/client/api-call.ts';
 import { duration } from '../config/values.ts';
 import { EXIT } from '../exit-codes.ts';
-import { discoverTopology, type SeedOptions } from './cluster-seeds.ts';
+import { type CommonOptions, discoverTopology } from './cluster-seeds.ts';
 import { fail } from './output.ts';
 
-export interface DrainOptions extends SeedOptions {
+export interface DrainOptions extends CommonOptions {
   readonly id: string;
   /** The grace period, as typed. */
   readonly grace: string;
-  readonly json: boolean;
 }
 
 /** Time allowed for draining after the grace period. */

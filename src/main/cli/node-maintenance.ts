@@ -6,13 +6,12 @@ import { callWithFailover } from '../../http/client/api-call.ts';
 import { MAINTENANCE_MS_MAX } from '../../node/api/maintenance.ts';
 import { duration } from '../config/values.ts';
 import { EXIT } from '../exit-codes.ts';
-import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
+import { type CommonOptions, discoverNodes } from './cluster-seeds.ts';
 import { fail } from './output.ts';
 
-export interface MaintenanceOptions extends SeedOptions {
+export interface MaintenanceOptions extends CommonOptions {
   /** The duration or `off`, as typed. */
   readonly length: string;
-  readonly json: boolean;
 }
 
 const timeoutMs = 10_000;

@@ -6,12 +6,11 @@
 import type { TokenResponse } from '../../http/api/join-tokens.ts';
 import { callWithFailover } from '../../http/client/api-call.ts';
 import { EXIT } from '../exit-codes.ts';
-import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
+import { type CommonOptions, discoverNodes } from './cluster-seeds.ts';
 
-export interface TokenOptions extends SeedOptions {
+export interface TokenOptions extends CommonOptions {
   /** The member that the token is for; undefined for any joining node. */
   readonly id: string | undefined;
-  readonly json: boolean;
 }
 
 /** Returns the exit code. Only the token goes to stdout, for scripts; the explanation goes to stderr. */

@@ -3,7 +3,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { bytes, type ValueType } from '../config/values.ts';
-import type { SeedOptions } from './cluster-seeds.ts';
+import type { CommonOptions, SeedOptions } from './cluster-seeds.ts';
 
 export const configOption = (): Option =>
   new Option('-c, --config <file>', 'YAML configuration file').env('DURE_CONFIG');
@@ -84,6 +84,10 @@ export function seedOptionsOf(given: ParsedOptions): SeedOptions {
     },
     environment: process.env,
   };
+}
+
+export function commonOptionsOf(given: ParsedOptions): CommonOptions {
+  return { ...seedOptionsOf(given), json: given.json === true };
 }
 
 /** Returns the settings given on the command line, by flag name. */

@@ -8,15 +8,11 @@
 import type { PoliciesResponse, PolicyChangeResponse } from '../../http/api/policies.ts';
 import { callNode, callWithFailover } from '../../http/client/api-call.ts';
 import { EXIT } from '../exit-codes.ts';
-import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
+import { type CommonOptions, discoverNodes } from './cluster-seeds.ts';
 import type { Output } from './output.ts';
 import { formatPrefix, mergePolicies, type NodePolicies, namesOf, renderPolicies } from './policy-view.ts';
 
-export interface PolicyOptions extends SeedOptions {
-  readonly json: boolean;
-}
-
-export interface PolicyChangeOptions extends PolicyOptions {
+export interface PolicyChangeOptions extends CommonOptions {
   /** The key prefix as typed; empty for the default policy. */
   readonly prefix: string;
   readonly database: number;
@@ -28,7 +24,7 @@ export interface PolicyChangeOptions extends PolicyOptions {
 
 /** Returns the exit code: 0 if at least one node reported its policies. */
 export async function runPolicyList(
-  options: PolicyOptions,
+  options: CommonOptions,
   out: Output = process.stdout,
   stderr: Output = process.stderr,
 ): Promise<number> {

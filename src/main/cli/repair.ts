@@ -17,13 +17,12 @@ import type { NodeReport } from '../../http/client/status-fetch.ts';
 import type { RepairLine } from '../../http/repair.ts';
 import type { RepairProgress } from '../../node/api/repair.ts';
 import { EXIT } from '../exit-codes.ts';
-import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
+import { type CommonOptions, discoverNodes } from './cluster-seeds.ts';
 import { fail, type Output } from './output.ts';
 import { bar, ProgressLine } from './progress-line.ts';
 
-export interface RepairOptions extends SeedOptions {
+export interface RepairOptions extends CommonOptions {
   readonly partition: number | undefined;
-  readonly json: boolean;
 }
 
 /** Progress summed over all nodes. */

@@ -4,10 +4,10 @@ import { Command, InvalidArgumentError } from 'commander';
 import { REPORT_DEFAULTS, REPORT_LIMITS } from '../../http/reports/limits.ts';
 import {
   addSeedOptions,
+  commonOptionsOf,
   exitOnBrokenPipe,
   type ParsedOptions,
   parseDatabase,
-  seedOptionsOf,
 } from './options.ts';
 import type { ReportKind } from './report.ts';
 
@@ -17,7 +17,6 @@ interface Flags {
   readonly separators: string;
   readonly limit: number;
   readonly seconds: number;
-  readonly json?: true;
   readonly watch?: true;
 }
 
@@ -44,13 +43,12 @@ function reportCommand(kind: ReportKind, secondsHelp: string, seconds: number): 
     .option('--seconds <count>', secondsHelp, upTo(REPORT_LIMITS.seconds), seconds)
     .option('--json', 'print JSON');
   return addSeedOptions(command).action(async (prefix: string | undefined) => {
-    const { database: db, depth, separators, limit, seconds, json, watch } = command.opts<Flags>();
+    const { database: db, depth, separators, limit, seconds, watch } = command.opts<Flags>();
     exitOnBrokenPipe();
     const { runReport } = await import('./report.ts');
     process.exitCode = await runReport(kind, {
-      ...seedOptionsOf(command.opts<ParsedOptions>()),
+      ...commonOptionsOf(command.opts<ParsedOptions>()),
       query: { prefix, db, depth, separators, limit, seconds },
-      json: json === true,
       watch: watch === true,
     });
   });

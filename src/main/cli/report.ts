@@ -6,16 +6,15 @@ import type { NodeReport } from '../../http/client/status-fetch.ts';
 import { reportTimeoutMs } from '../../http/reports/limits.ts';
 import type { ReportQuery, TopResponse, UsageResponse } from '../../http/reports/schemas.ts';
 import { EXIT } from '../exit-codes.ts';
-import { discoverNodes, type SeedOptions } from './cluster-seeds.ts';
+import { type CommonOptions, discoverNodes } from './cluster-seeds.ts';
 import { CLEAR_SCREEN } from './output.ts';
 import { ProgressLine } from './progress-line.ts';
 import { missingLines, renderTop, renderUsage } from './report-view.ts';
 
 export type ReportKind = 'top' | 'usage';
 
-export interface ReportOptions extends SeedOptions {
+export interface ReportOptions extends CommonOptions {
   readonly query: ReportQuery & { readonly seconds: number };
-  readonly json: boolean;
   readonly watch: boolean;
 }
 

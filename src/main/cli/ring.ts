@@ -12,12 +12,11 @@ import { keyLabel } from '../../base/key-label.ts';
 import type { ListsJson, TopologyMemberJson, TopologyResponse } from '../../http/api/topology-json.ts';
 import { callNode } from '../../http/client/api-call.ts';
 import { SLOT_COUNT, slotOf } from '../../ring/slots.ts';
-import { describeNoResponse, loginOf, requireSeeds, type SeedOptions } from './cluster-seeds.ts';
+import { type CommonOptions, describeNoResponse, loginOf, requireSeeds } from './cluster-seeds.ts';
 import { changeName } from './node-view.ts';
 import { fail, isColored } from './output.ts';
 
-export interface RingOptions extends SeedOptions {
-  readonly json: boolean;
+export interface RingOptions extends CommonOptions {
   readonly key: string | undefined;
 }
 

@@ -3,7 +3,7 @@
 import { Command } from 'commander';
 import { isConfirmed } from './confirmation.ts';
 import { baseCommand, change, changeCommand } from './node-commands.ts';
-import { exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
+import { commonOptionsOf, exitOnBrokenPipe, type ParsedOptions, seedOptionsOf } from './options.ts';
 
 export function siteCommand(): Command {
   return new Command('site')
@@ -20,7 +20,7 @@ function listCommand(): Command {
   ).action(async (options: ParsedOptions) => {
     exitOnBrokenPipe();
     const { runSiteList } = await import('./status.ts');
-    process.exitCode = await runSiteList({ ...seedOptionsOf(options), json: options.json === true });
+    process.exitCode = await runSiteList(commonOptionsOf(options));
   });
 }
 
