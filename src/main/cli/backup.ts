@@ -148,8 +148,7 @@ async function interruptible<T>(run: (signal: AbortSignal) => Promise<T>): Promi
   const interrupt = (name: NodeJS.Signals): void => {
     controller.abort(new TransferError(`interrupted by ${name}`));
     deadline ??= setTimeout(() => {
-      progress.clear();
-      process.stderr.write(`dure: interrupted by ${name}. A later prune deletes the files of this run.\n`);
+      progress.print(`dure: interrupted by ${name}. A later prune deletes the files of this run.`);
       process.exit(EXIT.failed);
     }, cleanupMs);
   };
@@ -230,8 +229,7 @@ function showProgress(share: number, text: string): void {
 }
 
 function warn(message: string): void {
-  progress.clear();
-  process.stderr.write(`dure: warning: ${message}\n`);
+  progress.print(`dure: warning: ${message}`);
 }
 
 function print({ json }: RepositoryRequest, result: object, lines: readonly string[]): void {

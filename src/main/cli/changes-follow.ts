@@ -3,7 +3,13 @@
 import { once } from 'node:events';
 import type { ByteString } from '../../base/bytes.ts';
 import { type FeedDescription, recordJson } from '../../http/api/changes-json.ts';
-import { type FeedCommand, FeedOff, type FeedRecord, keyOfCommand } from '../../node/api/changes.ts';
+import {
+  type FeedCommand,
+  FeedOff,
+  type FeedPage,
+  type FeedRecord,
+  keyOfCommand,
+} from '../../node/api/changes.ts';
 import {
   compareFeedPositions,
   type FeedPosition,
@@ -43,10 +49,7 @@ export async function runChangesFollow(options: FollowOptions): Promise<number> 
   exitOnBrokenPipe();
   using cluster = await openSelectedCluster(options.seeds, 'changes follow');
   const progress = new ProgressLine(process.stderr);
-  const note = (message: string): void => {
-    progress.clear();
-    process.stderr.write(`dure: ${message}\n`);
-  };
+  const note = (message: string): void => progress.print(`dure: ${message}`);
   /** All records up to it have been written. */
   let cursor: FeedPosition | undefined;
   const noteCursor = (): void => cursor && note(`--after ${positionText(cursor)} continues from here`);
@@ -94,13 +97,8 @@ function startOf({ after, since, until, names }: FollowOptions, { floor }: FeedD
   );
 }
 
-interface Page {
-  readonly cursor: FeedPosition;
-  readonly records: readonly FeedRecord[];
-}
-
 /** `Cluster.call` repeats a read at another node if one fails. */
-async function read(cluster: Cluster, after: string, mayWait: boolean): Promise<Page> {
+async function read(cluster: Cluster, after: string, mayWait: boolean): Promise<FeedPage> {
   const args = ['DURE.CHANGES', 'READ', after, ...(mayWait ? ['BLOCK', blockMs] : [])];
   const [cursor, records] = listOf(checked(await cluster.call(args)));
   return { cursor: positionOf(cursor), records: listOf(records).map(recordOf) };
@@ -111,7 +109,7 @@ async function* pagesOf(
   cluster: Cluster,
   start: string,
   until: FollowOptions['until'],
-): AsyncGenerator<Page> {
+): AsyncGenerator<FeedPage> {
   let end: FeedPosition | undefined;
   const isLate = ({ position, time }: FeedRecord): boolean =>
     (typeof until === 'number' && time > until) ||

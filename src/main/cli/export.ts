@@ -30,10 +30,7 @@ export async function runExport(options: ExportOptions): Promise<number> {
   const startedAt = performance.now();
   formatOf(options);
   const progress = new ProgressLine(stderr);
-  const warn = (message: string): void => {
-    progress.clear();
-    stderr.write(`dure: ${message}\n`);
-  };
+  const warn = (message: string): void => progress.print(`dure: ${message}`);
   const output = openOutput(options, warn);
   using cluster = await openSelectedCluster(options.seeds, 'export');
   // Removes the temporary file, and then lets the signal end the process.

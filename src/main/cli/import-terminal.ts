@@ -9,13 +9,11 @@ const redrawMs = 200;
 export class ImportTerminal implements ImportOutput {
   progress: ImportOutput['progress'];
   readonly #stdout: Output;
-  readonly #stderr: Output;
   readonly #line: ProgressLine;
   readonly #timer: NodeJS.Timeout;
 
   constructor(stdout: Output, stderr: Output) {
     this.#stdout = stdout;
-    this.#stderr = stderr;
     this.#line = new ProgressLine(stderr);
     this.#timer = setInterval(() => {
       const progress = this.progress?.();
@@ -30,8 +28,7 @@ export class ImportTerminal implements ImportOutput {
   }
 
   warn(message: string): void {
-    this.#line.clear();
-    this.#stderr.write(`dure: warning: ${message}\n`);
+    this.#line.print(`dure: warning: ${message}`);
   }
 
   /** Prints the first column left-aligned, the others right-aligned, and a remark after each row. */

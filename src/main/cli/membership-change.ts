@@ -292,9 +292,8 @@ class ChangeDisplay {
   }
 
   end(watched: TopologyChangeJson | undefined, answer: TopologyResponse, elapsedMs: number): void {
-    this.clear();
     const end = changeOutcome(watched, answer);
-    if (this.#json) process.stdout.write(`${JSON.stringify({ ...answer, done: true, end })}\n`);
-    else process.stdout.write(`${formatOutcome(watched, answer, this.#bytes, elapsedMs)}\n`);
+    if (this.#json) this.#line.print(JSON.stringify({ ...answer, done: true, end }));
+    else this.#line.print(formatOutcome(watched, answer, this.#bytes, elapsedMs));
   }
 }

@@ -43,6 +43,12 @@ export class ProgressLine {
     this.#out.write(`${line}\n`);
   }
 
+  /** Writes a line of text in the place of the progress line. */
+  print(text: string): void {
+    this.clear();
+    this.#out.write(`${text}\n`);
+  }
+
   /** Erases the line from the terminal, so that other output can follow. */
   clear(): void {
     if (this.#out.isTTY === true && this.#width > 0) this.#out.write(`\r${' '.repeat(this.#width)}\r`);

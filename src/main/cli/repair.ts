@@ -18,7 +18,7 @@ import type { RepairLine } from '../../http/repair.ts';
 import type { RepairProgress } from '../../node/api/repair.ts';
 import { EXIT } from '../exit-codes.ts';
 import { type CommonOptions, discoverNodes } from './cluster-seeds.ts';
-import { fail, type Output } from './output.ts';
+import { fail } from './output.ts';
 import { bar, ProgressLine } from './progress-line.ts';
 
 export interface RepairOptions extends CommonOptions {
@@ -40,31 +40,24 @@ export async function runRepair(options: RepairOptions): Promise<number> {
   if (options.partition !== undefined && options.partition >= count)
     return fail(`--partition ${options.partition}: there are ${count}, from 0 to ${count - 1}`, EXIT.config);
   const lines = new Map<string, RepairLine>();
-  const display = new RepairDisplay(process.stdout, options.json);
+  const progress = new ProgressLine(process.stdout);
   const failures = await Promise.all(
     reachable.map((node) =>
       repairOn(node, options.partition, login, (line) => {
         lines.set(node.id, line);
-        display.show(sumOf([...lines.values()]));
+        const sum = sumOf([...lines.values()]);
+        if (options.json) progress.print(JSON.stringify({ ...sum, done: false }));
+        else progress.show(progressLine(sum));
       }),
     ),
   );
-  return conclude(nodes, [...lines.values()], failures, display);
-}
-
-function conclude(
-  nodes: readonly NodeReport[],
-  lines: readonly RepairLine[],
-  failures: readonly string[],
-  display: RepairDisplay,
-): number {
-  const sum = sumOf(lines);
-  display.end(sum);
+  const sum = sumOf([...lines.values()]);
+  progress.print(options.json ? JSON.stringify({ ...sum, done: true }) : summaryLine(sum));
   const problems = failures.filter((failure) => failure !== '');
   for (const { id, address, answer, problem } of nodes) {
     if (answer === undefined) problems.push(`${id} (${address}) was skipped: ${problem}`);
   }
-  for (const { node, failed, error, failure } of lines) {
+  for (const { node, failed, error, failure } of lines.values()) {
     if (failed > 0) problems.push(`${node}: ${plural(failed, 'pair')} not repaired: ${failure || error}`);
   }
   for (const problem of problems) process.stderr.write(`dure: ${problem}\n`);
@@ -145,30 +138,4 @@ export function summaryLine(sum: RepairSum): string {
     `${outcome} after ${formatDuration(elapsedMs)}: ${plural(rowsDiffering, 'row')} differed, ` +
     `${formatCount(rowsExchanged)} exchanged, ${formatBytes(bytes)} transferred`
   );
-}
-
-class RepairDisplay {
-  readonly #out: Output;
-  readonly #json: boolean;
-  readonly #line: ProgressLine;
-
-  constructor(out: Output, json: boolean) {
-    this.#out = out;
-    this.#json = json;
-    this.#line = new ProgressLine(out);
-  }
-
-  show(sum: RepairSum): void {
-    if (this.#json) this.#out.write(`${JSON.stringify({ ...sum, done: false })}\n`);
-    else this.#line.show(progressLine(sum));
-  }
-
-  end(sum: RepairSum): void {
-    if (this.#json) {
-      this.#out.write(`${JSON.stringify({ ...sum, done: true })}\n`);
-      return;
-    }
-    this.#line.clear();
-    this.#out.write(`${summaryLine(sum)}\n`);
-  }
 }

@@ -79,7 +79,9 @@ async function restore(
     process.stderr.write(text);
     return true;
   };
-  reporter.print(`${formatStart(backup, cluster)}, and replaying the changes until ${describePoint(point)}`);
+  reporter.progress.print(
+    `${formatStart(backup, cluster)}, and replaying the changes until ${describePoint(point)}`,
+  );
   const result = await reporter.run(() =>
     withReplayHost(reporter, (host) => restoreToPoint(cluster, request, host, reporter, confirm)),
   );

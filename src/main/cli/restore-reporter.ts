@@ -40,7 +40,7 @@ export class Reporter implements RestoreListener {
   /** Runs a restore, and adds the consequence to a failure or an interruption. @throws TransferError */
   async run<T>(restore: () => Promise<T>): Promise<T> {
     const interrupt = (signal: NodeJS.Signals): void => {
-      this.print(`dure: interrupted by ${signal}.\n${this.consequence}`);
+      this.progress.print(`dure: interrupted by ${signal}.\n${this.consequence}`);
       process.exit(EXIT.failed);
     };
     process.on('SIGINT', interrupt).on('SIGTERM', interrupt);
@@ -56,12 +56,7 @@ export class Reporter implements RestoreListener {
     }
   }
 
-  print(text: string): void {
-    this.progress.clear();
-    process.stderr.write(`${text}\n`);
-  }
-
-  readonly warn = (message: string): void => this.print(`dure: warning: ${message}`);
+  readonly warn = (message: string): void => this.progress.print(`dure: warning: ${message}`);
 
   readonly onProgress: RestoreListener['onProgress'] = (progress) => {
     const isNewPhase = progress.phase !== this.#phase;
@@ -84,6 +79,6 @@ export class Reporter implements RestoreListener {
     if (exists && this.#options.existing === 'skip') return;
     const isListed = this.leftOut.length < listedKeysMax;
     if (isListed) this.leftOut.push(key);
-    if (isListed || !exists) this.print(formatSkipped(key));
+    if (isListed || !exists) this.progress.print(formatSkipped(key));
   }
 }

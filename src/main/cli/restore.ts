@@ -51,7 +51,7 @@ async function openNamedOrLatest(repository: Repository, { id, options }: Restor
 async function restore(cluster: Cluster, backup: Backup, { options, json }: RestoreRequest): Promise<number> {
   const startedAt = performance.now();
   const reporter = new Reporter(`--backup ${backup.id}`, options);
-  reporter.print(formatStart(backup, cluster));
+  reporter.progress.print(formatStart(backup, cluster));
   try {
     const result = await reporter.run(() => restoreBackup(cluster, backup, options, reporter));
     const summary = summaryOf(backup, options, result, reporter.leftOut, performance.now() - startedAt);
