@@ -29,7 +29,7 @@ describe('backups in S3', { skip: skipWithout('weed') }, () => {
   afterEach(() => {
     server.fault = () => false;
     server.refusal = () => false;
-    for (const store of stores) store.close();
+    for (const store of stores) store[Symbol.dispose]();
   });
   after(() => server?.end());
 

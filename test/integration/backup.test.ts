@@ -20,7 +20,8 @@ import { after, before, describe, it } from 'node:test';
 import { zstdDecompressSync } from 'node:zlib';
 import type { BackupSummary } from '../../src/transfer/backup/catalog.ts';
 import { DirectoryStore } from '../../src/transfer/backup/directory-store.ts';
-import { openRepository } from '../../src/transfer/backup/repository.ts';
+import { openStore } from '../../src/transfer/backup/open-store.ts';
+import { openBackup } from '../../src/transfer/backup/repository.ts';
 import type { RespConnection } from '../../src/transfer/resp-connection.ts';
 import { noise, objectStoreTests } from '../conformance/object-store.ts';
 import { TestCluster } from '../support/cluster.ts';
@@ -212,7 +213,7 @@ describe('dure backup', () => {
       (await subcommand('list', location)).stdout,
       /lacks metadata\n.* complete\n\nusers are left out/,
     );
-    assert.equal((await (await openRepository(location, {})).backup()).metadata.users, null);
+    assert.equal((await openBackup(await openStore(location, {}))).metadata.users, null);
 
     await setUser('-dure.snapshot');
     const denied = await asUser();

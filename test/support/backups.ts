@@ -63,7 +63,7 @@ export class MemoryStore implements ObjectStore {
     return [];
   }
 
-  close(): void {}
+  [Symbol.dispose](): void {}
 }
 
 /** String values by `database/key`, which also serves as the position. */

@@ -32,9 +32,10 @@ function requestOf(command: Command, location: string): Commands.RepositoryReque
   return { location, store: storeOptionsOf(given), json: given.json === true };
 }
 
+/** Loads and runs a subcommand. The progress line is erased before a failure is printed. */
 async function run(action: (commands: typeof Commands) => Promise<number>): Promise<void> {
   const commands = await import('./backup.ts');
-  process.exitCode = await action(commands);
+  process.exitCode = await action(commands).finally(() => commands.progress.clear());
 }
 
 function listCommand(): Command {

@@ -49,29 +49,28 @@ export interface BackupOptions extends Pick<CreateOptions, 'isFull' | 'acceptedI
 
 /** How long an interrupted backup may take to delete its files. */
 const cleanupMs = 10_000;
-const progress = new ProgressLine(process.stderr);
+export const progress: ProgressLine = new ProgressLine(process.stderr);
 
-export function runBackup(request: RepositoryRequest, options: BackupOptions): Promise<number> {
-  return withStore(request, async (store) => {
-    const startedAt = performance.now();
-    using cluster = await openSelectedCluster(options.seeds, 'backup');
-    return await interruptible(async (signal) => {
-      const live = await LiveFeed.open(cluster).catch(feedFailure);
-      const feed = live instanceof LiveFeed ? new BackupFeed(store, live, { signal, warn }) : undefined;
-      const manifest = await backUp(cluster, store, feed, options, signal).finally(() => feed?.close());
-      const mark = isShrunk(manifest) ? ['SHRUNK'] : [];
-      await record(cluster, 'the backup', ['RECORD', manifest.time, store.location, manifest.id, ...mark]);
-      const outcome = live instanceof TransferError ? live : await feed?.finish(manifest).catch(feedFailure);
-      const archived = outcome instanceof TransferError ? undefined : outcome;
-      if (outcome instanceof TransferError) warn(formatUnarchived(outcome.message));
-      if (archived !== undefined) await record(cluster, 'the archive', ['ARCHIVED', archived.until]);
-      const summary = { location: store.location, ...summaryOf(manifest), archived };
-      const lines = formatBackup(summary, performance.now() - startedAt);
-      print(request, summary, archived === undefined ? lines : [...lines, formatArchived(archived)]);
-      if (!isShrunk(manifest)) return outcome instanceof TransferError ? EXIT.failed : 0;
-      warn(formatShrunk(summary));
-      return EXIT.shrunk;
-    });
+export async function runBackup(request: RepositoryRequest, options: BackupOptions): Promise<number> {
+  using store = await openStore(request.location, request.store);
+  const startedAt = performance.now();
+  using cluster = await openSelectedCluster(options.seeds, 'backup');
+  return await interruptible(async (signal) => {
+    const live = await LiveFeed.open(cluster).catch(feedFailure);
+    const feed = live instanceof LiveFeed ? new BackupFeed(store, live, { signal, warn }) : undefined;
+    const manifest = await backUp(cluster, store, feed, options, signal).finally(() => feed?.close());
+    const mark = isShrunk(manifest) ? ['SHRUNK'] : [];
+    await record(cluster, 'the backup', ['RECORD', manifest.time, store.location, manifest.id, ...mark]);
+    const outcome = live instanceof TransferError ? live : await feed?.finish(manifest).catch(feedFailure);
+    const archived = outcome instanceof TransferError ? undefined : outcome;
+    if (outcome instanceof TransferError) warn(formatUnarchived(outcome.message));
+    if (archived !== undefined) await record(cluster, 'the archive', ['ARCHIVED', archived.until]);
+    const summary = { location: store.location, ...summaryOf(manifest), archived };
+    const lines = formatBackup(summary, performance.now() - startedAt);
+    print(request, summary, archived === undefined ? lines : [...lines, formatArchived(archived)]);
+    if (!isShrunk(manifest)) return outcome instanceof TransferError ? EXIT.failed : 0;
+    warn(formatShrunk(summary));
+    return EXIT.shrunk;
   });
 }
 
@@ -81,29 +80,28 @@ function feedFailure(error: unknown): TransferError {
   throw error;
 }
 
-export function runArchive(request: RepositoryRequest, seeds: SeedOptions): Promise<number> {
-  return withStore(request, async (store) => {
-    using cluster = await openSelectedCluster(seeds, 'backup');
-    const backupCommand = `"dure backup ${store.location}"`;
-    const onProgress = ({ records, bytes }: ArchiveResult): void =>
-      progress.show(`${plural(records, 'record')} archived, ${formatBytes(bytes)}`);
-    try {
-      const live = await LiveFeed.open(cluster);
-      if (live === undefined)
-        throw new TransferError(
-          `the change feed is off, so nothing was archived. Run "dure changes enable", and then ${backupCommand}`,
-        );
-      const archived = await archiveChanges(store, live, { warn, onProgress });
-      await record(cluster, 'the archive', ['ARCHIVED', archived.until]);
-      print(request, { location: store.location, archived }, [formatArchived(archived)]);
-      return 0;
-    } catch (error) {
-      if (!(error instanceof FeedGap)) throw error;
+export async function runArchive(request: RepositoryRequest, seeds: SeedOptions): Promise<number> {
+  using store = await openStore(request.location, request.store);
+  using cluster = await openSelectedCluster(seeds, 'backup');
+  const backupCommand = `"dure backup ${store.location}"`;
+  const onProgress = ({ records, bytes }: ArchiveResult): void =>
+    progress.show(`${plural(records, 'record')} archived, ${formatBytes(bytes)}`);
+  try {
+    const live = await LiveFeed.open(cluster);
+    if (live === undefined)
       throw new TransferError(
-        `${error.message}.\nNo later change is archived or can be restored until you make a backup, with ${backupCommand}.`,
+        `the change feed is off, so nothing was archived. Run "dure changes enable", and then ${backupCommand}`,
       );
-    }
-  });
+    const archived = await archiveChanges(store, live, { warn, onProgress });
+    await record(cluster, 'the archive', ['ARCHIVED', archived.until]);
+    print(request, { location: store.location, archived }, [formatArchived(archived)]);
+    return 0;
+  } catch (error) {
+    if (!(error instanceof FeedGap)) throw error;
+    throw new TransferError(
+      `${error.message}.\nNo later change is archived or can be restored until you make a backup, with ${backupCommand}.`,
+    );
+  }
 }
 
 async function backUp(
@@ -172,56 +170,43 @@ async function record(cluster: Cluster, subject: string, args: readonly Argument
   }
 }
 
-export function runList(request: RepositoryRequest): Promise<number> {
-  return withStore(request, async (store) => {
-    const listing = await listBackups(store, await listBackupIds(store));
-    const backups = [...listing.backups, ...listing.unreadable].sort((a, b) => (a.id < b.id ? 1 : -1));
-    const { location } = store;
-    const archive = await listArchive(store);
-    const restorable = mergedRanges(restorableRanges(listing.backups, archive.segments));
-    const problems = archiveProblems(listing.backups, archive);
-    print(request, { location, backups, restorable, archiveProblems: problems }, [
-      ...formatList(location, backups, Date.now()),
-      ...formatRestorable(restorable, problems),
-    ]);
-    return 0;
-  });
+export async function runList(request: RepositoryRequest): Promise<number> {
+  using store = await openStore(request.location, request.store);
+  const listing = await listBackups(store, await listBackupIds(store));
+  const backups = [...listing.backups, ...listing.unreadable].sort((a, b) => (a.id < b.id ? 1 : -1));
+  const { location } = store;
+  const archive = await listArchive(store);
+  const restorable = mergedRanges(restorableRanges(listing.backups, archive.segments));
+  const problems = archiveProblems(listing.backups, archive);
+  print(request, { location, backups, restorable, archiveProblems: problems }, [
+    ...formatList(location, backups, Date.now()),
+    ...formatRestorable(restorable, problems),
+  ]);
+  return 0;
 }
 
-export function runVerify(request: RepositoryRequest, id: string | undefined): Promise<number> {
-  return withStore(request, async (store) => {
-    const result = await verifyBackups(store, id, (share) => showProgress(share, 'verified'), warn);
-    const { location } = store;
-    print(request, { location, ...result }, formatVerification(location, result));
-    const hasProblems = result.backups.some(({ problems }) => problems.length > 0);
-    return hasProblems || result.archiveProblems.length > 0 ? EXIT.failed : 0;
-  });
+export async function runVerify(request: RepositoryRequest, id: string | undefined): Promise<number> {
+  using store = await openStore(request.location, request.store);
+  const result = await verifyBackups(store, id, (share) => showProgress(share, 'verified'), warn);
+  const { location } = store;
+  print(request, { location, ...result }, formatVerification(location, result));
+  const hasProblems = result.backups.some(({ problems }) => problems.length > 0);
+  return hasProblems || result.archiveProblems.length > 0 ? EXIT.failed : 0;
 }
 
-export function runPrune(request: RepositoryRequest, rules: Omit<PruneOptions, 'warn'>): Promise<number> {
-  return withStore(request, async (store) => {
-    const result = await prune(store, { ...rules, warn });
-    const { location } = store;
-    print(
-      request,
-      { location, dryRun: rules.isDryRun, ...result },
-      formatPruned(location, result, rules.isDryRun),
-    );
-    return 0;
-  });
-}
-
-async function withStore(
+export async function runPrune(
   request: RepositoryRequest,
-  use: (store: ObjectStore) => Promise<number>,
+  rules: Omit<PruneOptions, 'warn'>,
 ): Promise<number> {
-  const store = await openStore(request.location, request.store);
-  try {
-    return await use(store);
-  } finally {
-    progress.clear();
-    store.close();
-  }
+  using store = await openStore(request.location, request.store);
+  const result = await prune(store, { ...rules, warn });
+  const { location } = store;
+  print(
+    request,
+    { location, dryRun: rules.isDryRun, ...result },
+    formatPruned(location, result, rules.isDryRun),
+  );
+  return 0;
 }
 
 function showProgress(share: number, text: string): void {

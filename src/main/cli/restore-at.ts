@@ -5,7 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { assert } from '../../base/assert.ts';
 import { FeedDenied, LiveFeed } from '../../transfer/archive/live-feed.ts';
-import { openRepository, selectBackupIds } from '../../transfer/backup/repository.ts';
+import { openStore } from '../../transfer/backup/open-store.ts';
+import { openBackup, selectBackupIds } from '../../transfer/backup/repository.ts';
 import type { Cluster } from '../../transfer/cluster.ts';
 import { TransferError } from '../../transfer/errors.ts';
 import {
@@ -38,8 +39,7 @@ export async function runRestoreAt(
 ): Promise<number> {
   const { selection } = request.options;
   assert(selection !== undefined, '--at conflicts with --no-keys');
-  using repository = await openRepository(request.location, request.store);
-  const { store } = repository;
+  using store = await openStore(request.location, request.store);
   // A wrong location or ID is reported before any node is contacted.
   await selectBackupIds(store, request.id);
   using cluster = await openSelectedCluster(request.seeds, 'restore');
@@ -53,7 +53,7 @@ export async function runRestoreAt(
   const options = { ...request.options, selection };
   const reporter = new Reporter(`--at ${pointText(point)} --backup ${id}`, options);
   const sources = { store, live, warn: reporter.warn };
-  const pointRequest = { backup: await repository.backup(id), sources, point, options };
+  const pointRequest = { backup: await openBackup(store, id), sources, point, options };
   return await restore(cluster, pointRequest, reporter, { json: request.json, isConfirmedAlready });
 }
 

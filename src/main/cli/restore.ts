@@ -1,7 +1,10 @@
 /** `dure restore`. The summary goes to stdout, progress and warnings to stderr. */
 
-import { type Backup, openRepository, type Repository } from '../../transfer/backup/repository.ts';
-import type { StoreOptions } from '../../transfer/backup/store.ts';
+import { latestBackupId } from '../../transfer/backup/latest.ts';
+import { listBackupIds } from '../../transfer/backup/manifest.ts';
+import { openStore } from '../../transfer/backup/open-store.ts';
+import { type Backup, openBackup, selectBackupIds } from '../../transfer/backup/repository.ts';
+import type { ObjectStore, StoreOptions } from '../../transfer/backup/store.ts';
 import type { Cluster } from '../../transfer/cluster.ts';
 import { TransferError } from '../../transfer/errors.ts';
 import type { RestoreOptions } from '../../transfer/restore/options.ts';
@@ -24,28 +27,28 @@ export interface RestoreRequest {
 
 /** Returns the exit code. @throws TransferError */
 export async function runRestore(request: RestoreRequest): Promise<number> {
-  using repository = await openRepository(request.location, request.store);
+  using store = await openStore(request.location, request.store);
   // A wrong location or ID is reported before any node is contacted.
-  const opened = await openNamedOrLatest(repository, request);
+  const opened = await openNamedOrLatest(store, request);
   using cluster = await openSelectedCluster(request.seeds, 'restore');
-  const id = request.id ?? (await repository.latestBackupId(cluster.id));
-  const backup = id === opened.id ? opened : await repository.backup(id);
+  const id = request.id ?? (await latestBackupId(store, await selectBackupIds(store, undefined), cluster.id));
+  const backup = id === opened.id ? opened : await openBackup(store, id);
   if (backup.changes !== undefined && request.options.selection !== undefined) {
     process.stderr.write(
-      `dure: warning: this restores none of the writes since the backup. To include them, add --at latest or --at TIME; "dure backup list ${repository.location}" shows the times.\n`,
+      `dure: warning: this restores none of the writes since the backup. To include them, add --at latest or --at TIME; "dure backup list ${store.location}" shows the times.\n`,
     );
   }
   return await restore(cluster, backup, request);
 }
 
 /** The latest backup may be one of the half-restored cluster, so a resumed restore must not choose it among several. */
-async function openNamedOrLatest(repository: Repository, { id, options }: RestoreRequest): Promise<Backup> {
-  if (options.isResumed && id === undefined && (await repository.backupIds()).length > 1) {
+async function openNamedOrLatest(store: ObjectStore, { id, options }: RestoreRequest): Promise<Backup> {
+  if (options.isResumed && id === undefined && (await listBackupIds(store)).length > 1) {
     throw new TransferError(
-      `${repository.location} has several backups, so --resume needs --backup with the ID that the interrupted restore printed`,
+      `${store.location} has several backups, so --resume needs --backup with the ID that the interrupted restore printed`,
     );
   }
-  return await repository.backup(id);
+  return await openBackup(store, id);
 }
 
 async function restore(cluster: Cluster, backup: Backup, { options, json }: RestoreRequest): Promise<number> {

@@ -90,7 +90,7 @@ export class DirectoryStore implements ObjectStore {
     }
   }
 
-  close(): void {}
+  [Symbol.dispose](): void {}
 
   async #sync(folder: string): Promise<void> {
     if (this.#durableFolders.has(folder)) return syncDirectoryInPool(folder);

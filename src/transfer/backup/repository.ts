@@ -9,7 +9,6 @@ import type { ClusterMetadata } from '../metadata.ts';
 import { readRdb } from '../rdb-input.ts';
 import { Bitmap } from './bitmap.ts';
 import { checksumProblems, readVerified } from './integrity.ts';
-import { latestBackupId } from './latest.ts';
 import {
   type FileUse,
   keyCountOf,
@@ -18,20 +17,7 @@ import {
   readManifest,
   recordsObject,
 } from './manifest.ts';
-import { openStore } from './open-store.ts';
-import { DamagedObject, type ObjectStore, pathOf, type StoreOptions } from './store.ts';
-
-export interface Repository extends Disposable {
-  /** An absolute path or an `s3://` URL. */
-  readonly location: string;
-  readonly store: ObjectStore;
-  /** Returns the IDs of the complete backups, newest first. */
-  backupIds(): Promise<string[]>;
-  /** Returns the ID of the backup to restore into the cluster with this id, if none is named. @throws TransferError */
-  latestBackupId(targetId: string | undefined): Promise<string>;
-  /** Opens a backup; by default the latest. An unreadable manifest is an error, and is never skipped. */
-  backup(id?: string): Promise<Backup>;
-}
+import { DamagedObject, type ObjectStore, pathOf } from './store.ts';
 
 export interface Backup {
   readonly id: string;
@@ -52,20 +38,6 @@ export interface Backup {
 
 const decompressedChunkBytes = 256 * 1024;
 
-/** @param location a directory, or `s3://bucket/prefix` */
-export async function openRepository(location: string, options: StoreOptions): Promise<Repository> {
-  const store = await openStore(location, options);
-  return {
-    location: store.location,
-    store,
-    backupIds: () => listBackupIds(store),
-    latestBackupId: async (targetId) =>
-      latestBackupId(store, await selectBackupIds(store, undefined), targetId),
-    backup: (id) => openBackup(store, id),
-    [Symbol.dispose]: () => store.close(),
-  };
-}
-
 /** Returns the given ID if that backup exists, or all IDs, newest first. @throws TransferError if there are none */
 export async function selectBackupIds(store: ObjectStore, id: string | undefined): Promise<string[]> {
   const ids = await listBackupIds(store);
@@ -77,6 +49,7 @@ export async function selectBackupIds(store: ObjectStore, id: string | undefined
   );
 }
 
+/** Opens a backup; by default the latest. An unreadable manifest is an error, and is never skipped. */
 export async function openBackup(store: ObjectStore, id?: string): Promise<Backup> {
   const [selected] = await selectBackupIds(store, id);
   const manifest = await readManifest(store, selected!).catch((error: unknown) => {

@@ -194,7 +194,7 @@ class S3Store implements ObjectStore {
     }
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     this.#client.destroy();
   }
 

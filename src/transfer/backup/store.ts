@@ -36,7 +36,7 @@ export interface StoreOptions {
 export type Chunks = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
 /** Failures are a `TransferError` that names the object. */
-export interface ObjectStore {
+export interface ObjectStore extends Disposable {
   /** An absolute path or an `s3://` URL, without credentials or a trailing slash. */
   readonly location: string;
   /**
@@ -51,7 +51,6 @@ export interface ObjectStore {
   /** Deletes objects durably. Missing ones are ignored. */
   remove(names: readonly string[]): Promise<void>;
   listUnfinished(folder: string): Promise<UnfinishedWrite[]>;
-  close(): void;
 }
 
 export class MissingObject extends TransferError {
