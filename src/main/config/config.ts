@@ -237,27 +237,16 @@ function membersOf(values: Partial<RawConfig>, report: Report): readonly MemberC
     return members;
   }
   const self = members[index]!;
-  const pairs = [
-    ['resp', 'respPort'],
-    ['peer', 'peerPort'],
-    ['http', 'httpPort'],
-  ] as const;
-  for (const [key, field] of pairs) {
-    if (ports[key] === undefined || ports[key] === self[field]) continue;
-    report(
-      ['ports', key],
-      `expected ${self[field]}, as members specifies for "${nodeId}", or nothing; found ${ports[key]}`,
-    );
-  }
-  for (const field of ['host', 'zone', 'site', 'weight'] as const) {
-    if (values[field] === undefined || values[field] === self[field]) continue;
-    report(
-      [field],
+  const checkAgrees = (path: readonly string[], given: unknown, field: keyof MemberConfig): void => {
+    if (given === undefined || given === self[field]) return;
+    const expected =
       self[field] === undefined
-        ? `expected nothing, because members specifies no ${field} for "${nodeId}"; found ${values[field]}`
-        : `expected ${self[field]}, as members specifies for "${nodeId}", or nothing; found ${values[field]}`,
-    );
-  }
+        ? `nothing, because members specifies no ${field} for "${nodeId}"`
+        : `${self[field]}, as members specifies for "${nodeId}", or nothing`;
+    report(path, `expected ${expected}; found ${given}`);
+  };
+  for (const key of ['resp', 'peer', 'http'] as const) checkAgrees(['ports', key], ports[key], `${key}Port`);
+  for (const field of ['host', 'zone', 'site', 'weight'] as const) checkAgrees([field], values[field], field);
   checkJoin(values, self, report);
   return members;
 }

@@ -60,9 +60,7 @@ export function settingsOf(
     'dure-request-timeout-ms': String(limits.requestTimeoutMs),
   };
   return [
-    eventsSetting(node),
-    crossSlotSetting(node),
-    ...sizeLimitSettings(config, node),
+    ...clusterSettings(config, node),
     ...logSettings(statistics),
     ...Object.entries(fixed).map(([name, value]) => fixedSetting(name, () => value)),
     fixedSetting('client-output-buffer-limit', () => {
@@ -113,39 +111,9 @@ export function settingsOf(
   ];
 }
 
-/** `notify-keyspace-events` is cluster metadata, so it applies whichever node a client writes to. */
-function eventsSetting(node: NodeApi): Setting {
-  return {
-    name: EVENTS_METADATA_KEY,
-    get: () => formatEventClasses(eventClassesIn(node.metadata)),
-    problem: (value) =>
-      eventClassesOf(value) === undefined
-        ? "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
-        : undefined,
-    set: (value, done) => {
-      // The entry is not the text that CONFIG GET shows, which omits `n` beside `A`.
-      const entry = bytesOf([...new Set(value)].join(''));
-      node.setMetadata(new Map([[EVENTS_METADATA_KEY, entry]]), (error) => done(error?.message));
-    },
-  };
-}
-
-/** Cluster metadata too. */
-function crossSlotSetting(node: NodeApi): Setting {
-  return {
-    name: CROSS_SLOT_METADATA_KEY,
-    get: () => (node.mayCrossSlots ? 'atomic' : 'split'),
-    problem: (value) =>
-      /^(atomic|split)$/i.test(value) ? undefined : 'argument(s) must be one of the following: atomic, split',
-    set: (value, done) =>
-      node.setMetadata(new Map([[CROSS_SLOT_METADATA_KEY, bytesOf(value.toLowerCase())]]), (error) =>
-        done(error?.message),
-      ),
-  };
-}
-
-/** Cluster metadata too. */
-function sizeLimitSettings({ storage }: NodeConfig, node: NodeApi): readonly Setting[] {
+/** These are cluster metadata, so they apply whichever node a client writes to. */
+function clusterSettings({ storage }: NodeConfig, node: NodeApi): readonly Setting[] {
+  /** @param parse returns the text to store, or undefined for an invalid value */
   const setting = (
     name: string,
     get: () => string,
@@ -159,6 +127,19 @@ function sizeLimitSettings({ storage }: NodeConfig, node: NodeApi): readonly Set
       node.setMetadata(new Map([[name, bytesOf(parse(value)!)]]), (error) => done(error?.message)),
   });
   return [
+    setting(
+      EVENTS_METADATA_KEY,
+      () => formatEventClasses(eventClassesIn(node.metadata)),
+      // The entry is not the text that CONFIG GET shows, which omits `n` beside `A`.
+      (value) => (eventClassesOf(value) === undefined ? undefined : [...new Set(value)].join('')),
+      "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.",
+    ),
+    setting(
+      CROSS_SLOT_METADATA_KEY,
+      () => (node.mayCrossSlots ? 'atomic' : 'split'),
+      (value) => (/^(atomic|split)$/i.test(value) ? value.toLowerCase() : undefined),
+      'argument(s) must be one of the following: atomic, split',
+    ),
     setting(
       MAXMEMORY_METADATA_KEY,
       // That of the machine, of which `node.sizeLimit` is this process's share.

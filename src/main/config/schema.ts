@@ -582,21 +582,12 @@ function infoOf(path: string, metadata: SettingMetadata): SettingInfo {
   return { ...metadata, path, flag: text, variable: `DURE_${text.replace(/-/g, '_').toUpperCase()}` };
 }
 
-function listSettings(): readonly SettingInfo[] {
-  const infos: SettingInfo[] = [];
-  for (const [name, type] of Object.entries(tree)) {
-    const metadata = metadataOf(type);
-    if (metadata !== undefined) infos.push(infoOf(name, metadata));
-    const section = sections[name];
-    if (section === undefined) continue;
-    for (const [key, leaf] of Object.entries(section.shape))
-      infos.push(infoOf(`${name}.${key}`, metadataOf(leaf)!));
-  }
-  return infos;
-}
-
 /** All settings, in schema order. */
-export const SETTINGS: readonly SettingInfo[] = listSettings();
+export const SETTINGS: readonly SettingInfo[] = Object.entries(tree).flatMap(([name, type]) => {
+  const section = sections[name];
+  if (section === undefined) return infoOf(name, metadataOf(type)!);
+  return Object.entries(section.shape).map(([key, leaf]) => infoOf(`${name}.${key}`, metadataOf(leaf)!));
+});
 
 export type MemberConfig = TopologyMember;
 

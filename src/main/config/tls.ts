@@ -1,6 +1,7 @@
 /** The TLS settings for client connections (`tls`) and for peer connections (`peers`). */
 
 import { z } from 'zod';
+import type { CertificateFiles } from '../../adapters/net/certificates.ts';
 import { FLAG, optional, type Report, resolveFrom, setting, TEXT } from './values.ts';
 
 export interface TlsConfig {
@@ -58,12 +59,7 @@ export const PEERS_SECTION: z.ZodObject = z.strictObject({
 });
 
 /** The files for client-facing TLS. */
-export interface TlsFiles {
-  readonly certificateFile: string;
-  readonly keyFile: string;
-  /** Verifies the HTTPS certificates of other members. */
-  readonly authorityFile?: string;
-  readonly clientAuthorityFile: string | undefined;
+export interface TlsFiles extends CertificateFiles {
   /** Clients on other machines must use TLS. */
   readonly required: boolean;
 }

@@ -253,15 +253,7 @@ export function bytes(min: number, max: number = Number.MAX_SAFE_INTEGER): Value
     expected: `a size such as 65536, 64KiB or 1GiB, at least ${min}${most} bytes`,
     schema: withUnitSchema(min, max, '[kKmMgGtT]?i?[bB]?'),
     read: (value) => inRange(withUnit(value, sizeUnits, /(?<=[kmgt])i?b?$/), min, max),
-    write: (value) =>
-      inLargestUnit(
-        value,
-        [
-          ['MiB', 1024 ** 2],
-          ['KiB', 1024],
-        ],
-        '',
-      ),
+    write: (value) => inLargestUnit(value, { MiB: 1024 ** 2, KiB: 1024 }, ''),
   };
 }
 
@@ -286,15 +278,7 @@ export function duration(min: number, max: number = 24 * 3_600_000): ValueType<n
     expected: `a duration such as 500ms, 2s or 1m, from ${min} to ${max} ms`,
     schema: withUnitSchema(min, max, '(ms|s|m|h|d)'),
     read: (value) => inRange(withUnit(value, durationUnits, /(?<=..)s$/), min, max),
-    write: (value) =>
-      inLargestUnit(
-        value,
-        [
-          ['m', 60_000],
-          ['s', 1000],
-        ],
-        'ms',
-      ),
+    write: (value) => inLargestUnit(value, { m: 60_000, s: 1000 }, 'ms'),
   };
 }
 
@@ -304,13 +288,9 @@ function withUnitSchema(minimum: number, maximum: number, unit: string): ValueSc
   return { anyOf: [{ type: 'integer', minimum, maximum }, text] };
 }
 
-function inLargestUnit(
-  value: number,
-  units: readonly (readonly [name: string, size: number])[],
-  smallest: string,
-): string {
+function inLargestUnit(value: number, units: Readonly<Record<string, number>>, smallest: string): string {
   if (value === 0) return '0';
-  const unit = units.find(([, size]) => value % size === 0);
+  const unit = Object.entries(units).find(([, size]) => value % size === 0);
   return unit === undefined ? `${value}${smallest}` : `${value / unit[1]}${unit[0]}`;
 }
 
