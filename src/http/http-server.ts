@@ -144,9 +144,8 @@ const membersSchema = objectSchema({
   cluster: STRING,
   epoch: INTEGER,
   replicas: INTEGER,
-  members: {
-    type: 'array',
-    items: objectSchema({
+  members: listSchema(
+    objectSchema({
       id: STRING,
       host: STRING,
       respPort: INTEGER,
@@ -159,7 +158,7 @@ const membersSchema = objectSchema({
       silenceMs: NUMBER,
       replyP95Ms: NUMBER,
     }),
-  },
+  ),
 });
 
 export class HttpServer {

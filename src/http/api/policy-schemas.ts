@@ -96,18 +96,7 @@ const known = z.object({
 
 const policyRequest = z.union([
   policyString,
-  z.strictObject({
-    policy: policyString.optional(),
-    r: replicaCount.optional(),
-    w: replicaCount.optional(),
-    quorum: quorum.optional(),
-    leaderless: leaderless.optional(),
-    conflicts: conflicts.optional(),
-    siblingsRead: siblingsRead.optional(),
-    ttl: z.union([z.string(), z.int()]).optional(),
-    evict: evict.optional(),
-    home: home.optional(),
-  }),
+  z.strictObject({ ...policyFields, ttl: z.union([z.string(), z.int()]) }).partial(),
 ]);
 
 const change = z.object({

@@ -9,88 +9,62 @@
 import { CodedError, type ErrorCode, type Outcome } from '../../base/errors.ts';
 import { CursorExpired, FeedOff } from '../../node/api/changes.ts';
 
-/** HTTP-specific error codes, in addition to those in `src/base/errors.ts`. */
-export type HttpCode =
-  | 'not-found'
-  | 'no-such-page'
-  | 'no-such-path'
-  | 'patch-failed'
-  | 'method-not-allowed'
-  | 'precondition-failed'
-  | 'idempotency-key-reused'
-  | 'not-acceptable'
-  | 'wrong-type'
-  | 'feed-off'
-  | 'cursor-expired'
-  | 'unauthorized'
-  | 'forbidden'
-  | 'protected-mode'
-  | 'tls-required'
-  | 'host-refused'
-  | 'origin-refused'
-  | 'body-too-large'
-  | 'answer-too-large'
-  | 'unsupported-media-type'
-  | 'request-timeout'
-  | 'headers-too-large';
-
-export type ProblemCode = ErrorCode | HttpCode;
-
 interface ProblemKind {
   readonly status: number;
   readonly title: string;
   /** The same request may succeed later or on another node. */
-  readonly retryable: boolean;
-}
-
-function kind(status: number, title: string, retryable = false): ProblemKind {
-  return { status, title, retryable };
+  readonly retryable?: true;
 }
 
 /**
  * The status and title of every code, and whether a retry can help. docs/reference/http.md has the same
  * table.
  */
-export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
-  'quorum-unreachable': kind(503, 'Quorum unreachable', true),
-  'deadline-exceeded': kind(504, 'The quorum did not answer in time', true),
-  overloaded: kind(503, 'The node is overloaded', true),
-  unavailable: kind(503, 'The node is unavailable', true),
-  'pair-too-large': kind(413, 'Key and value are too large'),
-  'clock-offset': kind(503, 'Clock skew exceeds the limit', true),
-  'storage-failed': kind(500, 'Storage failed', true),
-  'storage-full': kind(507, 'Storage is full', true),
-  corrupt: kind(500, 'Stored data is corrupt', true),
-  protocol: kind(502, 'Invalid reply from a peer', true),
-  straggler: kind(503, 'The write arrived too late', true),
-  unsupported: kind(503, 'A peer does not support this operation', true),
-  siblings: kind(409, 'The key has several siblings'),
-  'siblings-full': kind(409, 'The key has reached the sibling limit'),
-  invalid: kind(400, 'Invalid request'),
-  'not-found': kind(404, 'No such key'),
-  'no-such-page': kind(404, 'No such page'),
-  'no-such-path': kind(404, 'The value has no such path'),
-  'method-not-allowed': kind(405, 'Method not allowed'),
-  'precondition-failed': kind(412, 'Precondition failed'),
-  'idempotency-key-reused': kind(422, 'The idempotency key belongs to another request'),
-  'not-acceptable': kind(406, 'No acceptable media type for the value'),
-  'wrong-type': kind(409, 'The key holds another type'),
-  'patch-failed': kind(409, 'The patch does not fit the value'),
-  'feed-off': kind(409, 'The change feed is off'),
-  'cursor-expired': kind(410, 'Changes after the cursor have been dropped'),
-  unauthorized: kind(401, 'Authentication required'),
-  forbidden: kind(403, 'Permission denied'),
-  'protected-mode': kind(403, 'Without a password, only local clients are served'),
-  'tls-required': kind(426, 'TLS required'),
-  'host-refused': kind(421, 'Unknown host name'),
-  'origin-refused': kind(403, 'Requests from other sites are refused'),
-  'body-too-large': kind(413, 'The body is too large'),
-  'answer-too-large': kind(413, 'The response is too large'),
-  'unsupported-media-type': kind(415, 'Unsupported media type'),
-  'request-timeout': kind(408, 'The request did not arrive in time', true),
-  'headers-too-large': kind(431, 'The headers are too large'),
-  internal: kind(500, 'Internal server error'),
-};
+const kinds = {
+  'quorum-unreachable': { status: 503, title: 'Quorum unreachable', retryable: true },
+  'deadline-exceeded': { status: 504, title: 'The quorum did not answer in time', retryable: true },
+  overloaded: { status: 503, title: 'The node is overloaded', retryable: true },
+  unavailable: { status: 503, title: 'The node is unavailable', retryable: true },
+  'pair-too-large': { status: 413, title: 'Key and value are too large' },
+  'clock-offset': { status: 503, title: 'Clock skew exceeds the limit', retryable: true },
+  'storage-failed': { status: 500, title: 'Storage failed', retryable: true },
+  'storage-full': { status: 507, title: 'Storage is full', retryable: true },
+  corrupt: { status: 500, title: 'Stored data is corrupt', retryable: true },
+  protocol: { status: 502, title: 'Invalid reply from a peer', retryable: true },
+  straggler: { status: 503, title: 'The write arrived too late', retryable: true },
+  unsupported: { status: 503, title: 'A peer does not support this operation', retryable: true },
+  siblings: { status: 409, title: 'The key has several siblings' },
+  'siblings-full': { status: 409, title: 'The key has reached the sibling limit' },
+  invalid: { status: 400, title: 'Invalid request' },
+  'not-found': { status: 404, title: 'No such key' },
+  'no-such-page': { status: 404, title: 'No such page' },
+  'no-such-path': { status: 404, title: 'The value has no such path' },
+  'method-not-allowed': { status: 405, title: 'Method not allowed' },
+  'precondition-failed': { status: 412, title: 'Precondition failed' },
+  'idempotency-key-reused': { status: 422, title: 'The idempotency key belongs to another request' },
+  'not-acceptable': { status: 406, title: 'No acceptable media type for the value' },
+  'wrong-type': { status: 409, title: 'The key holds another type' },
+  'patch-failed': { status: 409, title: 'The patch does not fit the value' },
+  'feed-off': { status: 409, title: 'The change feed is off' },
+  'cursor-expired': { status: 410, title: 'Changes after the cursor have been dropped' },
+  unauthorized: { status: 401, title: 'Authentication required' },
+  forbidden: { status: 403, title: 'Permission denied' },
+  'protected-mode': { status: 403, title: 'Without a password, only local clients are served' },
+  'tls-required': { status: 426, title: 'TLS required' },
+  'host-refused': { status: 421, title: 'Unknown host name' },
+  'origin-refused': { status: 403, title: 'Requests from other sites are refused' },
+  'body-too-large': { status: 413, title: 'The body is too large' },
+  'answer-too-large': { status: 413, title: 'The response is too large' },
+  'unsupported-media-type': { status: 415, title: 'Unsupported media type' },
+  'request-timeout': { status: 408, title: 'The request did not arrive in time', retryable: true },
+  'headers-too-large': { status: 431, title: 'The headers are too large' },
+  internal: { status: 500, title: 'Internal server error' },
+} as const;
+
+/** The codes of `src/base/errors.ts`, and those that are specific to HTTP. */
+export type ProblemCode = keyof typeof kinds;
+
+export const PROBLEM_KINDS: Readonly<Record<ProblemCode | ErrorCode, ProblemKind>> = kinds;
 
 export const PROBLEM_TYPE = 'application/problem+json';
 
@@ -158,7 +132,7 @@ export function problemBody(
   { code, outcome, message, failed }: Pick<Problem, 'code' | 'outcome' | 'message'> & Partial<Problem>,
   idempotent: boolean,
 ): ProblemBody {
-  const { status, title, retryable } = PROBLEM_KINDS[code];
+  const { status, title, retryable = false } = PROBLEM_KINDS[code];
   return {
     type: `urn:dure:problem:${code}`,
     title,

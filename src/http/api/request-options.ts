@@ -46,13 +46,6 @@ function overrideOf(
   return node.overriding(policy);
 }
 
-/** Returns the key's policy with the query's overrides applied. @throws CodedError `invalid` */
-function policyOf(node: UserNode, key: ByteString, query: ConsistencyQuery): Policy {
-  const own = node.info.policyOf(key);
-  const override = overrideOf(node, [key], query);
-  return override === undefined ? own : { ...own, ...override };
-}
-
 /** Returns the query's timeout, if it has one. @throws Problem `invalid` */
 function timeoutOf({ timeout }: ConsistencyQuery): Pick<RequestOptions, 'timeoutMs'> {
   if (timeout === undefined) return {};
@@ -61,13 +54,15 @@ function timeoutOf({ timeout }: ConsistencyQuery): Pick<RequestOptions, 'timeout
   throw notDone('invalid', `the timeout must be between 1ms and ${TIMEOUT_MS_MAX / 1000}s`);
 }
 
-/** Returns the options for a single-key request. @throws CodedError `invalid` */
+/** Returns the options for a single-key request, with the query's overrides applied to the key's policy. @throws CodedError `invalid` */
 export function optionsOf(
   node: UserNode,
   key: ByteString,
   query: ConsistencyQuery,
 ): RequestOptions & { policy: Policy } {
-  const policy = policyOf(node, key, query);
+  const own = node.info.policyOf(key);
+  const override = overrideOf(node, [key], query);
+  const policy = override === undefined ? own : { ...own, ...override };
   return query.timeout === undefined ? { policy } : { policy, ...timeoutOf(query) };
 }
 

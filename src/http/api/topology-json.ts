@@ -14,7 +14,7 @@ import type { Site } from '../../ring/sites.ts';
 import type { Shares, Table } from '../../ring/table.ts';
 import type { MemberAddress } from '../../topology/addresses.ts';
 import { type MemberState, memberState } from '../../topology/member-state.ts';
-import type { ChangeKind, Topology, TopologyChange, TopologyPhase } from '../../topology/topology.ts';
+import type { Topology, TopologyChange, TopologyPhase } from '../../topology/topology.ts';
 import { formatTime } from './value-json.ts';
 
 export interface TopologyMemberJson extends Shares {
@@ -39,12 +39,7 @@ export interface ZoneJson extends Shares {
   readonly members: number;
 }
 
-export interface TopologyChangeJson {
-  readonly kind: ChangeKind;
-  readonly id: number;
-  readonly nodes: readonly string[];
-  readonly gone: readonly string[];
-  readonly epoch: number;
+export interface TopologyChangeJson extends Omit<TopologyChange, 'beganAt' | 'isCancelled'> {
   readonly beganAt: string;
   /** Present only if the change was cancelled. */
   readonly cancelled?: true;

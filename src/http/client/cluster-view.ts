@@ -49,14 +49,10 @@ export interface PeerObservations {
 }
 
 /** A node's own status, and its peers' view of it. */
-export interface NodeView {
-  readonly id: string;
-  readonly address: string;
+export interface NodeView extends Omit<NodeReport, 'foreignId'> {
   readonly zone: string;
   /** Absent in a cluster without sites. */
   readonly site?: string;
-  readonly answer: StatusResponse | undefined;
-  readonly problem: string;
   readonly others: PeerObservations;
 }
 

@@ -19,7 +19,7 @@ test('the table of errors in docs/reference/http.md matches the code', () => {
 
 test('the rule for retryable errors in docs/reference/http.md matches the code', () => {
   assert.match(page, /It is true for 408, and for every 5xx code but `internal`\./);
-  for (const [code, { status, retryable }] of Object.entries(PROBLEM_KINDS))
+  for (const [code, { status, retryable = false }] of Object.entries(PROBLEM_KINDS))
     assert.equal(retryable, status === 408 || (status >= 500 && code !== 'internal'), code);
 });
 

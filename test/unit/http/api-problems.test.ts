@@ -272,7 +272,7 @@ describe('errors of the node', () => {
           const problem = await failing(api, code, outcome, '/v1/keys/a', PUT);
           assert.deepEqual([problem.code, problem.outcome], [code, outcome]);
           assert.equal(problem.detail, `made for a test: ${code}`);
-          assert.equal(problem.retryable, PROBLEM_KINDS[code].retryable && outcome === 'fail');
+          assert.equal(problem.retryable, PROBLEM_KINDS[code].retryable === true && outcome === 'fail');
         }
         const read = await failing(api, code, 'none', '/v1/keys/a', {});
         assert.deepEqual([read.code, read.outcome], [code, 'none']);
