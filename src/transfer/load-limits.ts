@@ -1,6 +1,5 @@
 /** What a cluster can load: its size limits, and the reasons for which the loader skips a key. */
 
-import type { ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { type LoadLimits, StepEncoder } from '../commands/load/step-encoder.ts';
 import { KEY_BYTES_MAX } from '../node/api/api.ts';
@@ -12,10 +11,9 @@ import { DATABASE_COUNT, databaseOf, databasePrefix } from '../ring/databases.ts
 import { isInternalKey } from '../ring/internal-keys.ts';
 import type { Cluster } from './cluster.ts';
 import { TransferError } from './errors.ts';
+import type { DatabaseKey } from './import/database-key.ts';
 
-export interface SkippedKey {
-  readonly database: number;
-  readonly key: ByteString;
+export interface SkippedKey extends DatabaseKey {
   readonly reason: 'exists' | 'too-large' | 'unsupported' | 'invalid';
   readonly detail: string;
 }

@@ -13,6 +13,7 @@ import type { KeyPiece } from '../rdb/items.ts';
 import { ErrorReply } from '../resp/value.ts';
 import { databasePrefix } from '../ring/databases.ts';
 import { slotOf } from '../ring/slots.ts';
+import type { DatabaseKey } from './import/database-key.ts';
 import {
   type LoadProblem,
   problemOfError,
@@ -52,9 +53,7 @@ const problemChanged: LoadProblem = {
 };
 
 /** One load of one key. */
-interface KeyLoad {
-  readonly database: number;
-  readonly key: ByteString;
+interface KeyLoad extends DatabaseKey {
   /** The key with its database prefix. */
   readonly storedKey: ByteString;
   readonly encoder: StepEncoder;
@@ -92,6 +91,12 @@ interface Connected {
 }
 
 export class Loader {
+  /** The number of keys loaded so far, including those that were already equal. */
+  keys = 0;
+  /** The size of their payloads. */
+  bytes = 0;
+  /** The number of keys that were not written because they had expired. */
+  expired = 0;
   readonly #cluster: LoadTarget;
   readonly #options: LoaderOptions;
   #connecting: Promise<Connected> | undefined;
@@ -103,28 +108,10 @@ export class Loader {
   /** The sum of `KeyLoad.replacingBytes`. */
   #replacingBytes = 0;
   #failure: { readonly error: unknown } | undefined;
-  #keys = 0;
-  #bytes = 0;
-  #expired = 0;
 
   constructor(cluster: LoadTarget, options: LoaderOptions) {
     this.#cluster = cluster;
     this.#options = options;
-  }
-
-  /** The number of keys loaded so far, including those that were already equal. */
-  get keys(): number {
-    return this.#keys;
-  }
-
-  /** The size of their payloads. */
-  get bytes(): number {
-    return this.#bytes;
-  }
-
-  /** The number of keys that were not written because they had expired. */
-  get expired(): number {
-    return this.#expired;
   }
 
   /**
@@ -291,11 +278,11 @@ export class Loader {
       });
     else if (outcome === OUTCOME_CONFLICT) this.#skip(load, load.hasWritten ? problemChanged : problemExists);
     else if (outcome === OUTCOME_EXPIRED) {
-      this.#expired++;
+      this.expired++;
       this.#cancel(load, false);
     } else if (isLast) {
-      this.#keys++;
-      this.#bytes += load.payloadBytes;
+      this.keys++;
+      this.bytes += load.payloadBytes;
       load.isDecided = true;
     } else load.hasWritten ||= outcome === OUTCOME_WRITTEN;
   }

@@ -6,10 +6,11 @@
 
 import { z } from 'zod';
 import { type ByteString, byteString } from '../base/bytes.ts';
-import { ErrorReply, type RespValue } from '../resp/value.ts';
+import type { RespValue } from '../resp/value.ts';
 import { DATABASE_COUNT } from '../ring/databases.ts';
 import { type Cluster, PermissionError } from './cluster.ts';
 import { TransferError } from './errors.ts';
+import { itemsOf } from './replies.ts';
 
 export interface PolicyRecord {
   readonly database: number;
@@ -106,7 +107,7 @@ export async function readPolicies(cluster: Cluster): Promise<PolicyRule[]> {
   let clusterDefault = '';
   for (let database = 0; database < DATABASE_COUNT; database++) {
     const [reply] = await cluster.pipeline([['DURE.POLICY', 'LIST']], database);
-    for (const fields of itemsOf(reply, 'DURE.POLICY LIST').map(fieldsOf)) {
+    for (const fields of itemsOf(reply, 'DURE.POLICY LIST failed').map(fieldsOf)) {
       const prefix = textOf(fields.get('prefix'));
       const named = textOf(fields.get('policy'));
       // With one replica, EL and EC are the same quorums. EC keeps their guarantees in a larger cluster.
@@ -137,7 +138,7 @@ export async function readTemporaryUsers(cluster: Cluster): Promise<string[]> {
 
 async function readAllUsers(cluster: Cluster): Promise<UserRecord[]> {
   const users = new Map<ByteString, ByteString[]>();
-  for (const line of itemsOf(await cluster.call(['ACL', 'LIST']), 'ACL LIST')) {
+  for (const line of itemsOf(await cluster.call(['ACL', 'LIST']), 'ACL LIST failed')) {
     const [, name = '', ...rules] = textOf(line).split(' ');
     users.set(name, [...(users.get(name) ?? []), rules.join(' ')]);
   }
@@ -145,7 +146,7 @@ async function readAllUsers(cluster: Cluster): Promise<UserRecord[]> {
 }
 
 export async function readFunctions(cluster: Cluster): Promise<LibraryRecord[]> {
-  return itemsOf(await cluster.call(['FUNCTION', 'LIST', 'WITHCODE']), 'FUNCTION LIST')
+  return itemsOf(await cluster.call(['FUNCTION', 'LIST', 'WITHCODE']), 'FUNCTION LIST failed')
     .map(fieldsOf)
     .map((fields) => ({
       name: textOf(fields.get('library_name')),
@@ -154,16 +155,9 @@ export async function readFunctions(cluster: Cluster): Promise<LibraryRecord[]> 
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-function itemsOf(reply: RespValue | undefined, operation: string): readonly RespValue[] {
-  if (Array.isArray(reply)) return reply;
-  throw new TransferError(
-    `${operation} failed: ${reply instanceof ErrorReply ? reply.text : 'unexpected reply'}`,
-  );
-}
-
 /** Converts a map, which RESP2 sends as an array of names and values. */
 function fieldsOf(reply: RespValue): Map<string, RespValue | undefined> {
-  const items = itemsOf(reply, 'reading the metadata');
+  const items = itemsOf(reply, 'reading the metadata failed');
   const fields = new Map<string, RespValue | undefined>();
   for (let at = 0; at < items.length; at += 2) fields.set(textOf(items[at]), items[at + 1]);
   return fields;

@@ -8,8 +8,8 @@ import type { Backup } from '../../transfer/backup/repository.ts';
 import { EVICTION_ADVICE } from '../../transfer/capacity.ts';
 import type { Cluster } from '../../transfer/cluster.ts';
 import { describeCluster } from '../../transfer/cluster-identity.ts';
+import type { DatabaseKey } from '../../transfer/import/database-key.ts';
 import type { SkippedKey } from '../../transfer/load-limits.ts';
-import type { KeyName } from '../../transfer/restore/existing-keys.ts';
 import { type RestoreOptions, SECTIONS, type Section } from '../../transfer/restore/options.ts';
 import type { KeyCounts, RestoreProgress, RestoreResult } from '../../transfer/restore/restore.ts';
 import { bar } from './progress-line.ts';
@@ -93,7 +93,7 @@ function matchesNothing(
   return isPartial && loaded + expired + skipped + failed + deleted + uncovered === 0;
 }
 
-export function keyJson({ database, key }: KeyName): object {
+export function keyJson({ database, key }: DatabaseKey): object {
   const text = strictUtf8Text(bytesOf(key));
   const name =
     text === undefined ? { keyBase64: Buffer.from(key, 'latin1').toString('base64') } : { key: text };
@@ -114,7 +114,7 @@ export function formatProgress(progress: RestoreProgress): string {
   return `${share} ${phaseNames[progress.phase]}`;
 }
 
-export function formatKey({ database, key }: KeyName): string {
+export function formatKey({ database, key }: DatabaseKey): string {
   return database === 0 ? quotedKey(key) : `${quotedKey(key)} in database ${database}`;
 }
 
@@ -122,7 +122,7 @@ export function formatSkipped(key: SkippedKey): string {
   return `left out ${formatKey(key)}: ${key.detail}`;
 }
 
-export function formatRefusal(keys: readonly KeyName[], id: string): string {
+export function formatRefusal(keys: readonly DatabaseKey[], id: string): string {
   return [
     'keys of this backup already exist in the cluster, such as:',
     ...keys.slice(0, namedKeysMax).map((key) => `  ${formatKey(key)}`),

@@ -5,7 +5,6 @@ import { createZstdDecompress } from 'node:zlib';
 import { plural } from '../../base/format.ts';
 import type { KeyPiece } from '../../rdb/items.ts';
 import { TransferError } from '../errors.ts';
-import type { ClusterMetadata } from '../metadata.ts';
 import { readRdb } from '../rdb-input.ts';
 import { Bitmap } from './bitmap.ts';
 import { checksumProblems, readVerified } from './integrity.ts';
@@ -19,16 +18,8 @@ import {
 } from './manifest.ts';
 import { DamagedObject, type ObjectStore, pathOf } from './store.ts';
 
-export interface Backup {
-  readonly id: string;
-  /** The instant of the snapshot, in Unix milliseconds. */
-  readonly time: number;
-  readonly cluster: string;
-  readonly clusterId: string | undefined;
+export interface Backup extends Omit<Manifest, 'files'> {
   readonly keys: number;
-  readonly fill?: Manifest['fill'];
-  readonly changes?: Manifest['changes'];
-  readonly metadata: ClusterMetadata;
   readonly fileCount: number;
   /** Verifies the checksums of the files that `readFile` reads. @throws TransferError that names each bad one */
   verify(onProgress: (share: number) => void): Promise<void>;
@@ -57,16 +48,10 @@ export async function openBackup(store: ObjectStore, id?: string): Promise<Backu
       ? new TransferError(`${error.message}; ${listAdvice(store)}`)
       : error;
   });
-  const { time, cluster, clusterId, metadata, files } = manifest;
+  const { files, ...description } = manifest;
   return {
-    id: manifest.id,
-    time,
-    cluster,
-    clusterId,
+    ...description,
     keys: keyCountOf(manifest),
-    fill: manifest.fill,
-    changes: manifest.changes,
-    metadata,
     fileCount: files.length,
     verify: (onProgress) => verifyRecords(store, manifest, onProgress),
     readFile: (index) => readRecords(store, files[index]!),

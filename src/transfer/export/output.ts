@@ -91,6 +91,10 @@ export class FileOutput implements ExportOutput {
     this.#handle = undefined;
     rmSync(this.#temporary, { force: true });
   }
+
+  [Symbol.dispose](): void {
+    this.discard();
+  }
 }
 
 export class StreamOutput implements ExportOutput {

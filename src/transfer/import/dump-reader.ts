@@ -10,12 +10,11 @@ import { dumpOfDocument } from '../../rdb/value-writer.ts';
 import { ErrorReply, type RespValue } from '../../resp/value.ts';
 import { slotOf } from '../../ring/slots.ts';
 import { infoField, listOf, textOf } from '../replies.ts';
+import type { DatabaseKey } from './database-key.ts';
 import { CommandRefused, isRedirect, type Request } from './session.ts';
 import type { Master } from './source.ts';
 
-export interface DumpedKey {
-  readonly database: number;
-  readonly key: ByteString;
+export interface DumpedKey extends DatabaseKey {
   /** Undefined if the key does not exist. */
   readonly dump: Uint8Array | undefined;
   readonly expireAt: number;

@@ -1,14 +1,12 @@
 /** Digests of the keys of an RDB file, for the comparison: of a uniform sample while the file is loaded, or of all keys. */
 
-import type { ByteString } from '../../base/bytes.ts';
 import type { KeyPiece } from '../../rdb/items.ts';
 import { RdbError } from '../../rdb/rdb.ts';
 import { ValueDecoder } from '../../rdb/values.ts';
+import type { DatabaseKey } from './database-key.ts';
 import { addPiece, KeyDigest, TYPE_UNREADABLE } from './key-digest.ts';
 
-export interface DigestedKey {
-  readonly database: number;
-  readonly key: ByteString;
+export interface DigestedKey extends DatabaseKey {
   readonly digest: KeyDigest;
 }
 

@@ -11,12 +11,11 @@ import { strictUtf8Text } from '../../base/utf8.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import { TransferError } from '../errors.ts';
 import type { SkippedKey } from '../load-limits.ts';
+import type { DatabaseKey } from './database-key.ts';
 
-export interface Finding {
+export interface Finding extends DatabaseKey {
   /** `function`: a library was refused, and `key` is its first line. `dropped`: see `DroppedState`. */
   readonly reason: SkippedKey['reason'] | 'function' | 'differs' | 'dropped';
-  readonly database: number;
-  readonly key: ByteString;
   readonly detail: string;
 }
 

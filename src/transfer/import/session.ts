@@ -75,7 +75,9 @@ export class Session {
     for (let attempt = 0; ; attempt++) {
       if (this.#isClosed) throw new TransferError(`the connection to ${this.name} was closed`);
       const before = pending.length;
-      const connection = this.#connection(database, attempt);
+      const connection = this.#connections.getOrInsertComputed(database, () =>
+        this.#select(database, attempt),
+      );
       let problem = '';
       let open: RespConnection | undefined;
       try {
@@ -147,11 +149,6 @@ export class Session {
 
   #isRetryable({ code }: ErrorReply): boolean {
     return retryableCodes.includes(code) || this.#reconnectCodes.includes(code);
-  }
-
-  #connection(database: number, attempt: number): Promise<RespConnection> {
-    const connection = this.#connections.getOrInsertComputed(database, () => this.#select(database, attempt));
-    return connection;
   }
 
   async #select(database: number, attempt: number): Promise<RespConnection> {

@@ -1,18 +1,13 @@
 /** Finds keys of a backup that the cluster already has, so that a restore can refuse before it writes. */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
-import { ErrorReply } from '../../resp/value.ts';
 import { DATABASE_COUNT } from '../../ring/databases.ts';
 import type { Backup } from '../backup/repository.ts';
 import type { Cluster } from '../cluster.ts';
-import { TransferError } from '../errors.ts';
+import type { DatabaseKey } from '../import/database-key.ts';
+import { itemsOf } from '../replies.ts';
 import { selectedKeys } from './backup-keys.ts';
 import type { KeySelection } from './options.ts';
-
-export interface KeyName {
-  readonly database: number;
-  readonly key: ByteString;
-}
 
 /** The limits of one request. */
 const keysMax = 256;
@@ -25,10 +20,10 @@ export async function findExistingKeys(
   backup: Backup,
   selection: KeySelection,
   onProgress: (share: number) => void,
-): Promise<KeyName[]> {
+): Promise<DatabaseKey[]> {
   const databases = await occupiedDatabases(cluster, selection.database);
   if (databases.size === 0) return [];
-  const inFlight: Promise<KeyName[]>[] = [];
+  const inFlight: Promise<DatabaseKey[]>[] = [];
   for await (const [database, keys] of requestsOf(backup, selection, databases, onProgress)) {
     const request = existingOf(cluster, database, keys);
     // A failure is thrown when the request's turn comes.
@@ -76,10 +71,8 @@ async function existingOf(
   cluster: Cluster,
   database: number,
   keys: readonly ByteString[],
-): Promise<KeyName[]> {
+): Promise<DatabaseKey[]> {
   const reply = await cluster.call(['DURE.LOAD', 'EXISTS', database, ...keys.map(bytesOf)]);
-  if (Array.isArray(reply)) return keys.filter((_, at) => reply[at] === 1).map((key) => ({ database, key }));
-  throw new TransferError(
-    `cannot check for existing keys: ${reply instanceof ErrorReply ? reply.text : 'unexpected reply'}`,
-  );
+  const counts = itemsOf(reply, 'cannot check for existing keys');
+  return keys.filter((_, at) => counts[at] === 1).map((key) => ({ database, key }));
 }

@@ -13,13 +13,14 @@ import type { ByteString } from '../../base/bytes.ts';
 import type { Backup } from '../backup/repository.ts';
 import { allowedExcess, type Evictions, readCapacities, watchEvictions } from '../capacity.ts';
 import type { Cluster } from '../cluster.ts';
+import type { DatabaseKey } from '../import/database-key.ts';
 import { readLoadLimits, type SkippedKey } from '../load-limits.ts';
 import { Loader } from '../loader.ts';
 import { type KeyPage, selectedKeys } from './backup-keys.ts';
-import { findExistingKeys, type KeyName } from './existing-keys.ts';
+import { findExistingKeys } from './existing-keys.ts';
 import { planMetadata } from './metadata-plan.ts';
 import { type MetadataListener, MetadataWriter, type SectionResult } from './metadata-writer.ts';
-import { type KeySelection, type RestoreOptions, type Section, UnmatchedPrefixes } from './options.ts';
+import { type RestoreOptions, type Section, UnmatchedPrefixes } from './options.ts';
 import { keysLosingSiblings } from './siblings.ts';
 import { checkTarget } from './target.ts';
 
@@ -65,9 +66,9 @@ export interface RestoreResult {
 
 /** Some of the keys to restore exist. Nothing was written. */
 export class KeysExist extends Error {
-  readonly keys: readonly KeyName[];
+  readonly keys: readonly DatabaseKey[];
 
-  constructor(keys: readonly KeyName[]) {
+  constructor(keys: readonly DatabaseKey[]) {
     super('keys of the backup exist');
     this.keys = keys;
   }
@@ -90,7 +91,11 @@ export async function restoreBackup(
   if (selection !== undefined) {
     await readLoadLimits(cluster);
     await backup.verify((share) => listener.onProgress({ phase: 'verifying', share }));
-    if (existing === 'refuse') await refuseExistingKeys(cluster, backup, selection, listener);
+    if (existing === 'refuse') {
+      const onProgress = (share: number): void => listener.onProgress({ phase: 'checking', share });
+      const found = await findExistingKeys(cluster, backup, selection, onProgress);
+      if (found.length > 0) throw new KeysExist(found);
+    }
   }
 
   listener.onWriting();
@@ -117,18 +122,6 @@ export async function* matching(
     for (const piece of page.pieces) unmatched.match(piece);
     yield page;
   }
-}
-
-async function refuseExistingKeys(
-  cluster: Cluster,
-  backup: Backup,
-  selection: KeySelection,
-  { onProgress }: RestoreListener,
-): Promise<void> {
-  const found = await findExistingKeys(cluster, backup, selection, (share) =>
-    onProgress({ phase: 'checking', share }),
-  );
-  if (found.length > 0) throw new KeysExist(found);
 }
 
 export async function loadKeys(

@@ -2,9 +2,8 @@
 
 import { bytesOf } from '../../base/bytes.ts';
 import type { KeyPiece } from '../../rdb/items.ts';
-import { ErrorReply } from '../../resp/value.ts';
 import type { Cluster } from '../cluster.ts';
-import { TransferError } from '../errors.ts';
+import { itemsOf } from '../replies.ts';
 
 /** Sends no request unless a piece has siblings. */
 export async function keysLosingSiblings(cluster: Cluster, pieces: readonly KeyPiece[]): Promise<KeyPiece[]> {
@@ -16,11 +15,5 @@ export async function keysLosingSiblings(cluster: Cluster, pieces: readonly KeyP
   const replies = await cluster.pipeline(
     candidates.map(({ database, key }) => ['DURE.LOAD', 'SIBLINGS', database, bytesOf(key)]),
   );
-  return candidates.filter((_, at) => {
-    const reply = replies[at];
-    if (Array.isArray(reply)) return reply[0] === 0;
-    throw new TransferError(
-      `cannot read a key's policy: ${reply instanceof ErrorReply ? reply.text : 'unexpected reply'}`,
-    );
-  });
+  return candidates.filter((_, at) => itemsOf(replies[at], "cannot read a key's policy")[0] === 0);
 }

@@ -113,16 +113,12 @@ async function apply(
 }
 
 async function save(cluster: Cluster, path: string, output: ImportOutput): Promise<void> {
-  const file = new FileOutput(path, false);
-  try {
-    const libraries = await readLibraries(cluster);
-    await withSnapshot(cluster, { warn: (message) => output.warn(message) }, (snapshot) =>
-      writeSnapshot(snapshot, libraries, file, content, ({ keys }) => {
-        output.progress = () => `Saving the result of the replay: ${plural(keys, 'key')}`;
-      }),
-    );
-    await file.commit();
-  } finally {
-    file.discard();
-  }
+  using file = new FileOutput(path, false);
+  const libraries = await readLibraries(cluster);
+  await withSnapshot(cluster, { warn: (message) => output.warn(message) }, (snapshot) =>
+    writeSnapshot(snapshot, libraries, file, content, ({ keys }) => {
+      output.progress = () => `Saving the result of the replay: ${plural(keys, 'key')}`;
+    }),
+  );
+  await file.commit();
 }

@@ -14,36 +14,27 @@ export async function writeValues<T>(
   path: string,
   fill: (append: (value: RespValue) => Promise<void>) => Promise<T>,
 ): Promise<T> {
-  const file = new FileOutput(path, true);
+  using file = new FileOutput(path, true);
   const buffer = new ByteWriter();
-  try {
-    await file.begin();
-    const result = await fill(async (value) => {
-      encodeReply(buffer, value, 2);
-      if (buffer.length < bufferedBytesMax) return;
-      await file.write(buffer.view());
-      buffer.clear();
-    });
+  await file.begin();
+  const result = await fill(async (value) => {
+    encodeReply(buffer, value, 2);
+    if (buffer.length < bufferedBytesMax) return;
     await file.write(buffer.view());
-    await file.commit();
-    return result;
-  } finally {
-    file.discard();
-  }
+    buffer.clear();
+  });
+  await file.write(buffer.view());
+  await file.commit();
+  return result;
 }
 
 /** Yields the values in pages. @throws TransferError */
 export async function* readValues(path: string): AsyncGenerator<RespValue[]> {
   const parser = new ReplyParser();
-  const input = await openInput(path, () => {});
-  try {
-    for await (const chunk of input) {
-      parser.push(chunk);
-      const values: RespValue[] = [];
-      for (let value = parser.next(); value !== undefined; value = parser.next()) values.push(value);
-      yield values;
-    }
-  } finally {
-    await input.close();
+  for await (const chunk of await openInput(path, () => {})) {
+    parser.push(chunk);
+    const values: RespValue[] = [];
+    for (let value = parser.next(); value !== undefined; value = parser.next()) values.push(value);
+    yield values;
   }
 }
