@@ -225,10 +225,7 @@ export class LuaJson {
       api.lua_pushcclosure(L, pointer, 1);
       api.lua_setfield(L, -2, this.#lua.name(name));
     }
-    this.#lua.pushText(L, 'cjson');
-    api.lua_setfield(L, -2, this.#lua.name('_NAME'));
-    this.#lua.pushText(L, '2.1.0');
-    api.lua_setfield(L, -2, this.#lua.name('_VERSION'));
+    this.#lua.setTexts(L, { _NAME: 'cjson', _VERSION: '2.1.0' });
     api.lua_pushlightuserdata(L, 0);
     api.lua_setfield(L, -2, this.#lua.name('null'));
   }

@@ -47,9 +47,12 @@ export class LuaLibrary {
     return this.#lua.api.lua_isstring(L, index) === 0 ? undefined : this.#lua.textAt(L, index);
   }
 
+  #requireString(L: number, index: number, subject: string): ByteString {
+    return this.#string(L, index) ?? fail(`${subject} to redis.register_function must be a string`);
+  }
+
   #positional(L: number): RegisteredFunction {
-    const name = this.#string(L, 1);
-    if (name === undefined) fail('first argument to redis.register_function must be a string');
+    const name = this.#requireString(L, 1, 'first argument');
     if (this.#lua.api.lua_type(L, 2) !== FUNCTION) {
       fail('second argument to redis.register_function must be a function');
     }
@@ -77,15 +80,9 @@ export class LuaLibrary {
       const key = this.#lua.textAt(L, -1).toLowerCase();
       this.#lua.pop(L);
       if (key === 'function_name') {
-        name = this.#string(L, -1);
-        if (name === undefined) {
-          fail('function_name argument given to redis.register_function must be a string');
-        }
+        name = this.#requireString(L, -1, 'function_name argument given');
       } else if (key === 'description') {
-        description = this.#string(L, -1);
-        if (description === undefined) {
-          fail('description argument given to redis.register_function must be a string');
-        }
+        description = this.#requireString(L, -1, 'description argument given');
       } else if (key === 'callback') {
         if (api.lua_type(L, -1) !== FUNCTION) {
           fail('callback argument given to redis.register_function must be a function');

@@ -311,8 +311,5 @@ export function pushMsgpack(lua: LuaState): void {
   };
   api.lua_createtable(L, 0, 8);
   lua.setFunctions(L, functions);
-  for (const [name, text] of Object.entries(about)) {
-    lua.pushText(L, text);
-    api.lua_setfield(L, -2, lua.name(name));
-  }
+  lua.setTexts(L, about);
 }

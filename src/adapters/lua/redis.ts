@@ -107,10 +107,7 @@ export class LuaRedis {
       api.lua_setfield(main, -2, this.#lua.name(name));
     }
     const texts = { REDIS_VERSION: version, VALKEY_VERSION: valkeyVersion, SERVER_NAME: 'dure' };
-    for (const [name, text] of Object.entries(texts)) {
-      this.#lua.pushText(main, text);
-      api.lua_setfield(main, -2, this.#lua.name(name));
-    }
+    this.#lua.setTexts(main, texts);
   }
 
   #pushBoolean(L: number, value: boolean): number {
@@ -187,11 +184,7 @@ export class LuaRedis {
   }
 
   #pushLine(L: number, field: string, line: ByteString): void {
-    const { api } = this.#lua;
-    this.#lua.reserve(L, 4);
-    api.lua_createtable(L, 0, 1);
-    this.#lua.pushText(L, line);
-    api.lua_setfield(L, -2, this.#lua.name(field));
+    this.#values.pushField(L, field, () => this.#lua.pushText(L, line));
   }
 
   /** Returns the argument, or undefined unless there is exactly one and it is a string. */

@@ -232,6 +232,14 @@ export class LuaState {
     this.setFunctions(this.main, functions);
   }
 
+  /** Sets strings as fields of the table on top of the stack. */
+  setTexts(L: number, texts: Readonly<Record<string, ByteString>>): void {
+    for (const [name, text] of Object.entries(texts)) {
+      this.pushText(L, text);
+      this.api.lua_setfield(L, -2, this.name(name));
+    }
+  }
+
   /** Sets host functions as fields of the table on top of the stack. */
   setFunctions(L: number, functions: Readonly<Record<string, LuaFunction>>): void {
     for (const [name, run] of Object.entries(functions)) {

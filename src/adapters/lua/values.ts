@@ -99,22 +99,22 @@ export class LuaValues {
     const isResp3 = this.protocol === 3;
     switch (value.kind) {
       case 'simple':
-        this.#pushField(L, 'ok', () => this.push(L, value.text));
+        this.pushField(L, 'ok', () => this.push(L, value.text));
         return;
       case 'error':
-        this.#pushField(L, 'err', () => this.#lua.pushText(L, value.line));
+        this.pushField(L, 'err', () => this.#lua.pushText(L, value.line));
         return;
       case 'double':
-        if (isResp3) this.#pushField(L, 'double', () => this.#lua.api.lua_pushnumber(L, value.value));
+        if (isResp3) this.pushField(L, 'double', () => this.#lua.api.lua_pushnumber(L, value.value));
         else this.push(L, formatDouble(value.value));
         return;
       case 'map':
-        if (isResp3) this.#pushField(L, 'map', () => this.#pushPairs(L, value.pairs));
+        if (isResp3) this.pushField(L, 'map', () => this.#pushPairs(L, value.pairs));
         else this.#pushList(L, flatten(value.pairs));
         return;
       case 'set':
         if (isResp3)
-          this.#pushField(L, 'set', () =>
+          this.pushField(L, 'set', () =>
             this.#pushPairs(
               L,
               value.items.map((item) => [item, true]),
@@ -132,7 +132,7 @@ export class LuaValues {
             ['format', value.format],
             ['string', value.bytes],
           ];
-          this.#pushField(L, 'verbatim_string', () => this.#pushPairs(L, fields));
+          this.pushField(L, 'verbatim_string', () => this.#pushPairs(L, fields));
         }
         return;
       case 'null-array':
@@ -144,7 +144,7 @@ export class LuaValues {
   }
 
   /** Pushes a table with one field, whose value is pushed by `push`. */
-  #pushField(L: number, name: string, push: () => void): void {
+  pushField(L: number, name: string, push: () => void): void {
     const { api } = this.#lua;
     this.#lua.reserve(L, 4);
     api.lua_createtable(L, 0, 1);
