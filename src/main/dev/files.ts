@@ -89,22 +89,29 @@ function nodesByFolders(dataDir: string): ClusterNode[] {
       ports.set(member?.id, member);
   }
   return ids.map((id, i) => {
-    const { respPort, peerPort, httpPort } = ports.get(id) ?? { respPort: 0, peerPort: 0, httpPort: 0 };
-    const joined = settings[i]!.join === undefined ? {} : { joined: true };
-    const config = join(dataDir, id, 'node.yaml');
-    const site = ports.get(id)?.site;
-    return {
-      id,
-      ...(site === undefined ? {} : { site }),
-      pid: 0,
-      respPort,
-      peerPort,
-      httpPort,
-      config,
-      argv: [],
-      ...joined,
-    };
+    const member = { ...(ports.get(id) ?? { respPort: 0, peerPort: 0, httpPort: 0 }), id };
+    const joined = settings[i]!.join !== undefined;
+    return { ...nodeOf({ member, joined }, join(dataDir, id, 'node.yaml'), []), pid: 0 };
   });
+}
+
+/** Returns a node's entry in `cluster.json`. */
+export function nodeOf(
+  { member, joined }: { readonly member: Ports & { readonly id: string }; readonly joined: boolean },
+  config: string,
+  argv: readonly string[],
+): Omit<ClusterNode, 'pid'> {
+  const { id, site, respPort, peerPort, httpPort } = member;
+  return {
+    id,
+    ...(site === undefined ? {} : { site }),
+    respPort,
+    peerPort,
+    httpPort,
+    config,
+    argv,
+    ...(joined ? { joined } : {}),
+  };
 }
 
 type Ports = Pick<MemberConfig, 'respPort' | 'peerPort' | 'httpPort' | 'site'>;

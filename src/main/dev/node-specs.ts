@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { formatAddress } from '../../base/address.ts';
 import type { MemberConfig } from '../config/schema.ts';
 import { readMembersFile } from '../process/identity-file.ts';
-import { type ClusterFile, type ClusterNode, dataOf, writeNodeFile } from './files.ts';
+import { type ClusterFile, dataOf, writeNodeFile } from './files.ts';
 
 export interface NodeSpec {
   readonly member: MemberConfig;
@@ -94,23 +94,4 @@ export function writeNodeConfig(
   const others = specs.filter((each) => each.member.id !== member.id);
   const addresses = others.map(({ member: { host, httpPort } }) => `http://${formatAddress(host, httpPort)}`);
   return writeNodeFile(dataDir, member.id, [member], { ...settings, join: addresses });
-}
-
-/** Returns a node's entry in `cluster.json`. */
-export function nodeOf(
-  { member, joined }: NodeSpec,
-  config: string,
-  argv: readonly string[],
-): Omit<ClusterNode, 'pid'> {
-  const { id, site, respPort, peerPort, httpPort } = member;
-  return {
-    id,
-    ...(site === undefined ? {} : { site }),
-    respPort,
-    peerPort,
-    httpPort,
-    config,
-    argv,
-    ...(joined ? { joined } : {}),
-  };
 }

@@ -22,8 +22,8 @@ import { CLI_SCRIPT, describeExit, type NodeReport, terminate } from '../process
 import { type Child, ManagedChild } from './child-process.ts';
 import { commandOf, restartCommand } from './command-hints.ts';
 import type { FaultRequest, ParentMessage, TourRequest } from './fault-injection.ts';
-import { dataOf, departedFrom, writeClusterFile } from './files.ts';
-import { type NodeSpec, nextNodeSpec, nodeOf, writeNodeConfig } from './node-specs.ts';
+import { dataOf, departedFrom, nodeOf, writeClusterFile } from './files.ts';
+import { type NodeSpec, nextNodeSpec, writeNodeConfig } from './node-specs.ts';
 import { claimRestartRequest, finishRestartRequest } from './restart.ts';
 import { TourKeeper } from './tour-keeper.ts';
 

@@ -125,7 +125,13 @@ export async function findTopology(options: FindTopologyOptions): Promise<KnownT
   if (hasDirectory) {
     ensureIdentity(config, topology);
     raiseFormat(config, log);
-    await completeIdentity(config, storage).catch((error: unknown) => logCopyFailure(error, log));
+    try {
+      recordFirstAddress(config);
+      await copyIdentity(config, storage);
+    } catch (error) {
+      // A full disk is reported elsewhere, and the copy is retried at the next start.
+      log.write('warn', 'identity-not-copied', { reason: String(error) });
+    }
   }
   if (topology === undefined) return known;
   for (const warning of topologyWarnings(config, topology)) log.write('warn', 'config-warning', { warning });
@@ -205,16 +211,6 @@ async function resume(search: Search): Promise<KnownTopology> {
   }
   const presentAddresses = answers.flatMap((answer) => answer.presentAddresses);
   return { topology, clusterId: latest && clusterIdOf(latest.introduction), presentAddresses };
-}
-
-async function completeIdentity(config: NodeConfig, storage: Storage): Promise<void> {
-  recordFirstAddress(config);
-  await copyIdentity(config, storage);
-}
-
-/** Only logs the failure: a full disk is reported elsewhere, and the copy is retried at the next start. */
-function logCopyFailure(error: unknown, log: Log): void {
-  log.write('warn', 'identity-not-copied', { reason: String(error) });
 }
 
 /**

@@ -19,17 +19,12 @@ import {
   dataOf,
   departedFrom,
   ignoreFolder,
+  nodeOf,
   readClusterFile,
   writeClusterFile,
   writeNodeFile,
 } from '../../../src/main/dev/files.ts';
-import {
-  earlierSpecs,
-  nodeOf,
-  nodeSpecOf,
-  portOf,
-  writeNodeConfig,
-} from '../../../src/main/dev/node-specs.ts';
+import { earlierSpecs, nodeSpecOf, portOf, writeNodeConfig } from '../../../src/main/dev/node-specs.ts';
 import { claimRestartRequest, finishRestartRequest } from '../../../src/main/dev/restart.ts';
 
 describe('the files of dure dev', () => {
