@@ -52,17 +52,6 @@ function write(
   return promised((done) => node.write(key, body, sent, (error) => done(error)));
 }
 
-/** Resolves to true if the condition held. */
-function writeIf(
-  node: UserNode,
-  key: ByteString,
-  body: RowBody,
-  condition: WriteCondition,
-  options: ResolvedRequestOptions,
-): Promise<boolean> {
-  return requested((done) => node.writeIf(key, body, condition, options, done));
-}
-
 /** Like `promised`, with the errors of `toHttpError`. */
 function requested<T>(start: (done: (error?: CodedError, result?: T) => void) => void): Promise<T> {
   return promised((done) => start((error, result) => done(error && toHttpError(error), result)));
@@ -152,7 +141,8 @@ async function writeConditionally(
     if (isSiblingsPolicy(options.policy)) return write(node, key, body, { ...options, context });
     required = { context, isAlive: condition.alive };
   } else required = condition.kind;
-  if (!(await writeIf(node, key, body, required, options))) throw preconditionFailed(condition.kind);
+  const isApplied = await requested<boolean>((done) => node.writeIf(key, body, required, options, done));
+  if (!isApplied) throw preconditionFailed(condition.kind);
 }
 
 /** Writes a value. @throws Problem `precondition-failed`; CodedError */
@@ -205,6 +195,6 @@ export async function deleteKey(
   if (condition.kind === 'absent')
     throw notDone('invalid', 'a delete cannot require that the key does not exist');
   if (condition.kind === 'any' && isSiblingsPolicy(options.policy))
-    await writeIf(node, key, BODY_TOMBSTONE, 'any', options);
+    await requested<boolean>((done) => node.writeIf(key, BODY_TOMBSTONE, 'any', options, done));
   else await writeUnder(node, key, BODY_TOMBSTONE, condition, options);
 }

@@ -15,7 +15,7 @@ import type { Step, StepName, StepResult } from '../../commands/transactions/con
 import type { Authenticator } from './authentication.ts';
 import { type Precondition, preconditionOf } from './etag.ts';
 import { bytesOfText, keyOfJson, storedKey } from './key.ts';
-import { JSON_TEXT_TYPE, type Representation } from './media.ts';
+import { JSON_TEXT_TYPE } from './media.ts';
 import { NO_USABLE_ETAG } from './operations.ts';
 import {
   bytesOfOperation,
@@ -29,7 +29,7 @@ import { sharedOptionsOf, ttlMsOf } from './request-options.ts';
 import { PER_OPERATION } from './route-access.ts';
 import { BODIES, QUERIES, type TransactionOperation, validateQuery } from './schemas.ts';
 import type { UserNode } from './user-node.ts';
-import { keyField, valueField } from './value-json.ts';
+import { keyField, orDefault, valueField } from './value-json.ts';
 import { HOLDS_DOCUMENT } from './write-errors.ts';
 import { conditionSteps } from './write-steps.ts';
 
@@ -183,7 +183,8 @@ function formatResult(operation: TransactionOperation, result: StepResult): stri
     case 'get':
     case 'shift':
       if (!(result instanceof Uint8Array)) return '{"status":404}';
-      return `{"status":200,${keyField(keyOfJson(operation))},${valueFieldOrDefault(result, operation.as)}}`;
+      // The transaction has already committed, so a representation that does not fit must not fail it.
+      return `{"status":200,${keyField(keyOfJson(operation))},${orDefault(operation.as, (as) => valueField(result, as))}}`;
     case 'increment':
     case 'push':
     case 'add':
@@ -193,18 +194,5 @@ function formatResult(operation: TransactionOperation, result: StepResult): stri
       return operation.ifNoneMatch === undefined ? '{"status":204}' : '{"status":201}';
     default:
       return '{"status":204}';
-  }
-}
-
-/**
- * Falls back to the default representation if the requested one does not fit, because the transaction has
- * already committed.
- */
-function valueFieldOrDefault(value: Uint8Array, as: Representation | undefined): string {
-  try {
-    return valueField(value, as);
-  } catch (error) {
-    if (error instanceof Problem) return valueField(value, undefined);
-    throw error;
   }
 }

@@ -58,19 +58,22 @@ export function valueField(value: Uint8Array, as: Representation | undefined): s
   return `"base64":"${value.toBase64()}"`;
 }
 
+/** Formats a value in the requested representation or, if it does not fit that, in the default one. */
+export function orDefault(as: Representation | undefined, format: (as?: Representation) => string): string {
+  try {
+    return format(as);
+  } catch (error) {
+    if (error instanceof Problem) return format();
+    throw error;
+  }
+}
+
 /**
  * Serializes all siblings as an array. A sibling that does not fit the requested representation uses the
  * default one, so that none is omitted.
  */
 export function siblingsText(versions: readonly Version[], as: Representation | undefined): string {
-  const texts = versions.map((version) => {
-    try {
-      return `{${valueFields(version, as)}}`;
-    } catch (error) {
-      if (error instanceof Problem) return `{${valueFields(version, undefined)}}`;
-      throw error;
-    }
-  });
+  const texts = versions.map((version) => `{${orDefault(as, (kind) => valueFields(version, kind))}}`);
   return `[${texts.join(',')}]`;
 }
 

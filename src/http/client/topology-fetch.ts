@@ -5,6 +5,7 @@
  */
 
 import { httpAddresses } from '../../base/address.ts';
+import type { RebalanceStats } from '../../node/api/rebalance-stats.ts';
 import type { TopologyResponse } from '../api/topology-json.ts';
 import { callNode } from './api-call.ts';
 import type { Login } from './http-call.ts';
@@ -19,12 +20,8 @@ export interface TopologySnapshot {
 }
 
 /** Rebalancing progress in the latest epoch, summed over all nodes. */
-export interface RebalanceProgress {
-  readonly partitions: number;
-  readonly partitionsDone: number;
-  readonly bytes: number;
-  readonly bytesLeft: number;
-  readonly bytesPerSecond: number;
+export interface RebalanceProgress
+  extends Pick<RebalanceStats, 'partitions' | 'partitionsDone' | 'bytes' | 'bytesLeft' | 'bytesPerSecond'> {
   /** Members that block the change. */
   readonly waitsFor: readonly string[];
   /** Partitions whose former replicas have yet to delete their orphaned rows. */

@@ -69,12 +69,9 @@ function quoted(text: string): string {
   return `'${text.replaceAll("'", "'\\''")}'`;
 }
 
-/** Returns a `case` pattern that matches the path of any subcommand. */
-function pathsOf(specs: readonly CommandSpec[]): string {
-  return specs
-    .slice(1)
-    .map(({ path }) => path)
-    .join('|');
+/** Returns the paths of all subcommands. */
+function pathsOf(specs: readonly CommandSpec[]): string[] {
+  return specs.slice(1).map(({ path }) => path);
 }
 
 /** Returns a `case` branch, matching `PATH:FLAG`, for each flag that takes a value. */
@@ -124,7 +121,7 @@ function bashScript(specs: readonly CommandSpec[]): string {
     '_dure() {',
     `  local typed=\${COMP_WORDS[COMP_CWORD]} before=\${COMP_WORDS[COMP_CWORD-1]} at="" words="" i`,
     '  for ((i = 1; i < COMP_CWORD; i++)); do',
-    `    case "$at/\${COMP_WORDS[i]}" in ${pathsOf(specs)}) at="$at/\${COMP_WORDS[i]}" ;; esac`,
+    `    case "$at/\${COMP_WORDS[i]}" in ${pathsOf(specs).join('|')}) at="$at/\${COMP_WORDS[i]}" ;; esac`,
     '  done',
     ...cases(specs, complete, words),
     '  COMPREPLY=($(compgen -W "$words" -- "$typed"))',
@@ -153,7 +150,7 @@ function zshScript(specs: readonly CommandSpec[]): string {
     `  local before=\${words[CURRENT-1]} at="" i`,
     '  local -a commands flags',
     '  for ((i = 2; i < CURRENT; i++)); do',
-    `    case "$at/\${words[i]}" in ${pathsOf(specs)}) at="$at/\${words[i]}" ;; esac`,
+    `    case "$at/\${words[i]}" in ${pathsOf(specs).join('|')}) at="$at/\${words[i]}" ;; esac`,
     '  done',
     ...cases(specs, complete, words),
     `  (( \${#commands} )) && _describe 'command' commands`,
@@ -182,10 +179,7 @@ function fishScript(specs: readonly CommandSpec[]): string {
     'function __dure_at',
     '  set -l at ""',
     '  for word in (commandline -opc)[2..-1]',
-    `    if contains -- "$at/$word" ${specs
-      .slice(1)
-      .map(({ path }) => path)
-      .join(' ')}`,
+    `    if contains -- "$at/$word" ${pathsOf(specs).join(' ')}`,
     '      set at "$at/$word"',
     '    end',
     '  end',

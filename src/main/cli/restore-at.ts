@@ -7,7 +7,6 @@ import { assert } from '../../base/assert.ts';
 import { FeedDenied, LiveFeed } from '../../transfer/archive/live-feed.ts';
 import { openStore } from '../../transfer/backup/open-store.ts';
 import { openBackup, selectBackupIds } from '../../transfer/backup/repository.ts';
-import type { Cluster } from '../../transfer/cluster.ts';
 import { TransferError } from '../../transfer/errors.ts';
 import {
   chooseBackup,
@@ -16,11 +15,7 @@ import {
   type RestorePoint,
 } from '../../transfer/restore/point-in-time/choice.ts';
 import type { ReplayHost } from '../../transfer/restore/point-in-time/past-state.ts';
-import {
-  type PointPlan,
-  type PointRequest,
-  restoreToPoint,
-} from '../../transfer/restore/point-in-time/restore-to-point.ts';
+import { type PointPlan, restoreToPoint } from '../../transfer/restore/point-in-time/restore-to-point.ts';
 import { EXIT } from '../exit-codes.ts';
 import { isConfirmed } from './confirmation.ts';
 import { ImportTerminal } from './import-terminal.ts';
@@ -53,24 +48,7 @@ export async function runRestoreAt(
   const options = { ...request.options, selection };
   const reporter = new Reporter(`--at ${pointText(point)} --backup ${id}`, options);
   const sources = { store, live, warn: reporter.warn };
-  const pointRequest = { backup: await openBackup(store, id), sources, point, options };
-  return await restore(cluster, pointRequest, reporter, { json: request.json, isConfirmedAlready });
-}
-
-function warnIfDenied(error: unknown): undefined {
-  if (!(error instanceof FeedDenied)) throw error;
-  process.stderr.write(
-    `dure: warning: only the archived changes can be restored, because ${error.message}\n`,
-  );
-}
-
-async function restore(
-  cluster: Cluster,
-  request: PointRequest,
-  reporter: Reporter,
-  { json, isConfirmedAlready }: { readonly json: boolean; readonly isConfirmedAlready: boolean },
-): Promise<number> {
-  const { backup, point, options } = request;
+  const backup = await openBackup(store, id);
   const startedAt = performance.now();
   const confirm = async (plan: PointPlan): Promise<boolean> => {
     reporter.progress.clear();
@@ -83,19 +61,28 @@ async function restore(
     `${formatStart(backup, cluster)}, and replaying the changes until ${describePoint(point)}`,
   );
   const result = await reporter.run(() =>
-    withReplayHost(reporter, (host) => restoreToPoint(cluster, request, host, reporter, confirm)),
+    withReplayHost(reporter, (host) =>
+      restoreToPoint(cluster, { backup, sources, point, options }, host, reporter, confirm),
+    ),
   );
   if (result === undefined) return EXIT.failed;
   const { differing } = result;
   const loaded = summaryOf(backup, options, result, reporter.leftOut, performance.now() - startedAt);
   const summary = { ...loaded, complete: loaded.complete && differing.count === 0 };
   process.stdout.write(
-    json
+    request.json
       ? `${JSON.stringify({ ...summary, ...pointJson(result, options.selection) }, undefined, 2)}\n`
       : formatSummary(summary, options, `the keys as of ${describePoint(point)}`) +
           (differing.count > 0 ? formatDiffering(differing) : ''),
   );
   return summary.complete ? 0 : EXIT.failed;
+}
+
+function warnIfDenied(error: unknown): undefined {
+  if (!(error instanceof FeedDenied)) throw error;
+  process.stderr.write(
+    `dure: warning: only the archived changes can be restored, because ${error.message}\n`,
+  );
 }
 
 /** The temporary files hold the user's data, so they are also removed if the process is interrupted. */

@@ -15,10 +15,8 @@ const overridden = new WeakMap<RespConnection, Promise<RespConnection>>();
  * following must use it, the loader and the key copier included.
  */
 export function linearizableCluster(cluster: Cluster): Cluster {
-  const prepared = (connection: RespConnection): Promise<RespConnection> => {
-    if (!overridden.has(connection)) overridden.set(connection, overridePolicy(connection, cluster.user));
-    return overridden.get(connection)!;
-  };
+  const prepared = (connection: RespConnection): Promise<RespConnection> =>
+    overridden.getOrInsertComputed(connection, () => overridePolicy(connection, cluster.user));
   return {
     name: cluster.name,
     id: cluster.id,
