@@ -261,7 +261,7 @@ describe('requests that wait for those of an earlier epoch', () => {
     const { link } = client.client.session;
     link.hasRoom = () => false;
     other.send('DURE.POLICY SET job: PA/EL');
-    const { policies } = cluster.node('n2').groups.environment.context;
+    const { policies } = cluster.node('n2').groups.environment.lane('cluster').node;
     while (policies.moving === MovingKeys.NONE) cluster.hop();
     const answers = client.sendAll(['SET a first', 'GET job:x', 'SET a second']);
     cluster.learn(2);

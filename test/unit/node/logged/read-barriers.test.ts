@@ -196,7 +196,7 @@ describe('reads across groups', () => {
     const held = mock.calls;
     mock.restore();
     cluster.client('n2').askAndWait('FLUSHALL');
-    for (const call of held) (call.this as DoubleCollect).receive(...call.arguments);
+    for (const call of held) Reflect.apply(DoubleCollect.prototype.receive, call.this, call.arguments);
     assert.deepEqual(awaitReplies(cluster, [answer]), ['*2|:0|*0|']);
   });
 
