@@ -7,11 +7,11 @@
  * which only a loan brings to a log. Shortly before the fallback, too many of them must have been:
  *
  * - for a read or blind write of one key, without a prompt path from its node, directly or through one other;
- * - for any other request, down: shut down, or without any path for a sustained time. While one replica is down, another that has
- *   lost data counts too, because it may not vote before it has polled that one. So do all that have lost data if they are a
- *   majority, because their group then waits for an operator.
+ * - for any other request, down: shut down, or without any path for a sustained time.
  *
- * For a read, a replica with a full or failed disk counts as well, since reads must go on while no leader can be elected.
+ * While one replica is missing in that way, another that has lost data counts too, because it may not vote before it has polled that
+ * one. So do all that have lost data if they are a majority, because their group then waits for an operator. For a read, a replica
+ * with a full or failed disk counts as well, since reads must go on while no leader can be elected.
  *
  * Under default settings nothing justifies either, unless the key's prefix has a weaker policy.
  */
@@ -180,14 +180,13 @@ export class FallbackMonitor {
         ? reachability.wasMissed(origin.index, index, since)
         : reachability.wasDown(origin.index, index, since),
     );
-    const isOneDown = machines.some(({ index }) => reachability.wasDown(origin.index, index, since));
     const recovering = machines.filter(({ index }) => health.had(index, ['recovering'], since));
     return machines
       .filter(
         (machine) =>
           lost.includes(machine) ||
           ((kind === 'get' || kind === 'snapshot') && health.had(machine.index, ['unwritable'], since)) ||
-          ((isOneDown || 2 * recovering.length > machines.length) && recovering.includes(machine)),
+          ((lost.length > 0 || 2 * recovering.length > machines.length) && recovering.includes(machine)),
       )
       .map(({ id }) => id);
   }
