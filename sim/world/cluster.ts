@@ -298,7 +298,7 @@ export class Cluster {
     const storage = this.#read(machine, () => machine.disk.open({ complete, log }));
     if (storage === undefined) return;
     machine.writingSince = undefined;
-    machine.hasWriteFailed = false;
+    machine.hasWriteFailed = machine.disk.volume.hasFailed = false;
     storage.onWrite = (batch) => {
       machine.hintBatchBytesMax = Math.max(machine.hintBatchBytesMax, hintBytesOf(batch));
       machine.writingSince ??= this.#schedule.now;

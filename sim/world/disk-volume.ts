@@ -186,6 +186,8 @@ export class SimVolume {
   syncsFail = 0;
   /** Number of upcoming writes that are partly stored and then fail with an I/O error. */
   writesFail = 0;
+  /** True if a write or an fsync has failed in that way since the process started, also one in the background. */
+  hasFailed = false;
   /** Multiplier for all latencies. */
   slowFactor = 1;
   /** Latency added to every operation. Writes then complete asynchronously. */
@@ -496,6 +498,7 @@ class SimVolumeDisk implements Disk {
     volume.syncs++;
     if (volume.syncsFail === 0) return false;
     volume.syncsFail--;
+    volume.hasFailed = true;
     return true;
   }
 
@@ -510,6 +513,7 @@ class SimVolumeDisk implements Disk {
     const { prng, profile, bytesFree } = volume;
     if (volume.writesFail > 0 && !this.#ended) {
       volume.writesFail--;
+      volume.hasFailed = true;
       content.write(at, bytes.subarray(0, prng.below(bytes.length + 1)));
       return simulatedError('storage-failed', 'input/output error');
     }

@@ -13,7 +13,7 @@ import type { Micros } from './schedule.ts';
  * - `stopped`: it has no process, or its process is starting or stopping.
  * - `paused`: its process is frozen, or short of CPU time.
  * - `degraded`: it is the target of a fault of a liveness plan, such as a hung disk.
- * - `unwritable`: its disk is full, or has failed a write.
+ * - `unwritable`: its disk is full, or has failed a write or an fsync.
  * - `recovering`: it has lost data, and has not yet reached all other nodes for long.
  * - `joining`, `leaving`: the plan has begun to add or to remove it.
  * - `removed`: its process has ended while it was leaving. The others may have removed it, and then reject its connections.
@@ -30,7 +30,7 @@ export const MOVES: readonly Impairment[] = ['joining', 'leaving'];
 export type ObservedMachine = Pick<
   Machine,
   'index' | 'incarnation' | 'ready' | 'frozen' | 'frozenAt' | 'slowUs' | 'busyUntil' | 'hasWriteFailed'
-> & { readonly disk: { readonly volume: { readonly bytesMax: number } } };
+> & { readonly disk: { readonly volume: { readonly bytesMax: number; readonly hasFailed?: boolean } } };
 
 interface Period {
   readonly from: Micros;
@@ -69,7 +69,7 @@ export class Health {
     if (hasRestarted && this.had(index, ['leaving'], since, now)) this.add(index, 'removed', since);
     const wasFrozen = frozen || previous.frozen || machine.frozenAt >= since;
     if (wasFrozen || machine.slowUs > 0 || machine.busyUntil > since) this.add(index, 'paused', since, now);
-    if (machine.disk.volume.bytesMax === 0 || machine.hasWriteFailed)
-      this.add(index, 'unwritable', since, now);
+    const { bytesMax, hasFailed } = machine.disk.volume;
+    if (bytesMax === 0 || hasFailed || machine.hasWriteFailed) this.add(index, 'unwritable', since, now);
   }
 }

@@ -47,6 +47,8 @@ describe('the health of a machine', () => {
   it('is unwritable with a full disk, or after a failed write', () => {
     assert.deepEqual(timesOf(sampled({ disk: { volume: { bytesMax: 0 } } }), ['unwritable']), [250]);
     assert.deepEqual(timesOf(sampled({ hasWriteFailed: true }), ['unwritable']), [250]);
+    const volume = { bytesMax: Infinity, hasFailed: true };
+    assert.deepEqual(timesOf(sampled({ disk: { volume } }), ['unwritable']), [250]);
   });
 
   it('may be removed for good only if its process ends while it is leaving', () => {
