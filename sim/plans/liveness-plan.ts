@@ -87,6 +87,8 @@ export function asLivenessPlan(prng: Prng, base: Plan, bias: LivenessBias): Plan
   const churn = drawn && changes && { ...drawn, changes };
   const skewMs = prng.pick([0, 20, 200]);
   const { siblings: _siblings, churn: _churn, parts: _parts, warmUpMs: _warmUpMs, ...kept } = base;
+  // With pages of one part, the wide leader would need a round trip for each element of a borrowed list.
+  const { partsPerIteration: _pageSize, ...parts } = smallParts(base.seed, 60);
   const plan: Plan = {
     ...kept,
     liveness: { mode, faults },
@@ -103,7 +105,7 @@ export function asLivenessPlan(prng: Prng, base: Plan, bias: LivenessBias): Plan
     // The requests of about three seconds fill it.
     ...(mode === 'member' ? { unstableBytesMax: 12 * 1024 } : {}),
     ...(churn === undefined ? {} : { churn }),
-    ...(prng.chance(0.2) ? { parts: smallParts(base.seed, 60) } : {}),
+    ...(prng.chance(0.2) ? { parts } : {}),
     // The healthy nodes are fast, so that the latency of a request shows whether it waited for a slow one.
     network: {
       ...base.network,
