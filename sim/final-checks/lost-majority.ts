@@ -100,6 +100,12 @@ class LostMajorityPhase {
   #loseDisks(victims: readonly Machine[], isAtOnce: boolean): void {
     const { cluster } = this.#client;
     const startAll = (): void => {
+      // An empty node whose configuration names no survivor waits a second for one to dial it (`src/main/process/former-members.ts`).
+      const unlisted = cluster.present.filter(
+        (each) => each.joinedWith !== undefined && !victims.includes(each),
+      );
+      for (const { index } of unlisted) cluster.start(index);
+      this.#until(() => unlisted.every(({ ready }) => ready));
       for (const { index } of cluster.present) cluster.start(index);
     };
     for (const { index } of victims) {
