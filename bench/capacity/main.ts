@@ -23,12 +23,14 @@ import { ask, stopStarted, until, versionOf } from '../systems/processes.ts';
 import { redisVersion, startRedis } from '../systems/redis.ts';
 import { type System, target } from '../systems/system.ts';
 import { cpuMsOf, cpuMsOfEach, untilQuiet, withChildren } from '../systems/usage.ts';
-import { type Capacity, capacityPlot, capacityTable, MIXED, SPANNING } from './report.ts';
+import { type Capacity, capacityPlot, capacityTable, MIXED, ORDERED, SPANNING } from './report.ts';
 
 const usage = `npm run bench -- capacity [options]     after npm run build
   --sizes 3,6,12,3x2,valkey,kvrocks   nodes of Dure; 3x2 is three machines with two processes each. The
                                       others have three processes, and are taken from the PATH
-  --workloads GET,SET,INCR,mix        mix runs on size 6: GET and SET, without and with requests across groups
+  --workloads GET,SET,INCR,mix,pipeline,MSET,MULTI
+                                      mix runs on size 6: GET and SET, without and with requests across groups.
+                                      The last three run through plain clients: 16 SETs at once, and two random keys
   --clients cluster,plain             a cluster client routes by CLUSTER SLOTS
   --rounds 3                          of each workload. Each process counts with its median
   --plot FILE                         default bench/results/capacity.svg
@@ -41,7 +43,7 @@ const usage = `npm run bench -- capacity [options]     after npm run build
 
 const flags = readFlags(usage, {
   sizes: { type: 'string', default: '3,6,12,3x2,valkey,kvrocks' },
-  workloads: { type: 'string', default: 'GET,SET,INCR,mix' },
+  workloads: { type: 'string', default: 'GET,SET,INCR,mix,pipeline,MSET,MULTI' },
   clients: { type: 'string', default: 'cluster,plain' },
   plot: { type: 'string', default: fileURLToPath(new URL('../results/capacity.svg', import.meta.url)) },
   publish: { type: 'boolean', default: false },
@@ -59,6 +61,9 @@ const mixes: Readonly<Record<string, readonly OperationName[]>> = {
   GET: ['get'],
   SET: ['set'],
   INCR: ['incr'],
+  pipeline: ['set'],
+  MSET: ['mset-2'],
+  MULTI: ['multi'],
   [MIXED]: ['get', 'set'],
   // 6 % have two random keys, which on six nodes are in different groups five times out of six.
   [SPANNING]: [...times(94, 'get', 'set'), ...times(3, 'mset-2', 'del-2', 'multi', 'mget-2')],
@@ -113,7 +118,7 @@ async function measure(
         waitsForFsync,
         operation: mix[0]!,
         mix,
-        pipeline: 1,
+        pipeline: workload === 'pipeline' ? 16 : 1,
         valueBytes: 100,
       },
       ...{
@@ -139,7 +144,9 @@ async function measure(
 
   /** Runs the workloads in turn, at least once, until the processes have used so much CPU time, and then measures them. */
   const stage = async (names: readonly string[], untilMs: number): Promise<Capacity[]> => {
-    const cells = names.flatMap((workload) => clients.map((client) => ({ size, workload, client })));
+    const cells = names.flatMap((workload) =>
+      clientsOf(workload, clients).map((client) => ({ size, workload, client })),
+    );
     if (cells.length === 0) return [];
     for (let at = 0; at < cells.length || (isDure && totalMs() < untilMs); at++)
       await run(cells[at % cells.length]!.workload, cells[at % cells.length]!.client);
@@ -168,19 +175,24 @@ async function measure(
   const warmUpMs = count * positive(flags, 'warm-up') * 1000;
   const untilMs = totalMs() + warmUpMs;
   await run('SET', 'plain', { isOnce: true, pipeline: 4 });
-  const single = await stage(
-    workloads.filter((workload) => workload !== 'mix'),
-    untilMs,
-  );
-  if (size !== '6' || !workloads.includes('mix')) return single;
+  const isSingle = (workload: string): boolean => workload !== 'mix' && !ORDERED.includes(workload);
+  const capacities = await stage(workloads.filter(isSingle), untilMs);
   // Requests across groups run code that the other workloads have not warmed up.
-  return [...single, ...(await stage([SPANNING, MIXED], Math.max(untilMs, totalMs() + warmUpMs)))];
+  const mixed = size === '6' && workloads.includes('mix') ? [SPANNING, MIXED] : [];
+  for (const names of [mixed, workloads.filter((workload) => ORDERED.includes(workload))])
+    capacities.push(...(await stage(names, Math.max(untilMs, totalMs() + warmUpMs))));
+  return capacities;
+}
+
+/** A cluster client sends no request across groups. */
+function clientsOf(workload: string, clients: readonly string[]): string[] {
+  return clients.filter((client) => client === 'plain' || !ORDERED.includes(workload));
 }
 
 const sizes = flags.sizes.split(',');
 if (!sizes.every((size) => /^([1-9]\d*(x[1-9]\d*)?|valkey|kvrocks)$/.test(size)))
   throw new Error(`--sizes does not take ${flags.sizes}\n${usage}`);
-const workloads = listOf(flags, 'workloads', ['GET', 'SET', 'INCR', 'mix']);
+const workloads = listOf(flags, 'workloads', ['GET', 'SET', 'INCR', 'mix', ...ORDERED]);
 const clients = listOf(flags, 'clients', ['cluster', 'plain']);
 requireRunnable(true);
 const versions = { valkey: redisVersion(), kvrocks: versionOf('kvrocks', '--version') };
@@ -193,7 +205,11 @@ for (const size of sizes) {
       console.log(versions[size]);
       // Every kind of client sends everything to the master.
       const capacities = await measure(size, workloads, ['plain']);
-      all.push(...capacities.flatMap((each) => clients.map((client) => ({ ...each, client }))));
+      all.push(
+        ...capacities.flatMap((each) =>
+          clientsOf(each.workload, clients).map((client) => ({ ...each, client })),
+        ),
+      );
     }
   } catch (error) {
     // If a size fails, the others still run.

@@ -14,6 +14,8 @@ export interface Capacity {
 
 export const MIXED = 'GET and SET';
 export const SPANNING = 'GET and SET, 5 % across groups';
+/** The workloads whose order or atomicity spans groups. */
+export const ORDERED: readonly string[] = ['pipeline', 'MSET', 'MULTI'];
 
 const ratios = [
   ['6', '3'],
@@ -75,7 +77,7 @@ const processesOf = (one: Capacity): number =>
 
 /** Returns an SVG with a panel for each workload. Both axes begin at 0, so proportional growth is a line through the origin. */
 export function capacityPlot(all: readonly Capacity[]): string {
-  const single = all.filter(({ workload }) => workload !== MIXED && workload !== SPANNING);
+  const single = all.filter(({ workload }) => ![MIXED, SPANNING, ...ORDERED].includes(workload));
   const bottom = panel.top + panel.height;
   const parts = [
     text(10, 22, 'Capacity in operations a second, against the number of processes', 'title'),
