@@ -194,21 +194,28 @@ export class Affiliation implements ClusterCheck {
   /** Lets an empty node choose its cluster. */
   tick(now: number): void {
     if (!this.#isStarted || this.#cluster !== NO_CLUSTER || this.#isChoosing) return;
-    const introductions = [...this.#context.links.all()].map(
-      ({ member }) => this.#handshakes.get(member.id)?.introduction,
-    );
-    const clusters = introductions.flatMap((each) => {
-      if (each === undefined || each.kind === 'empty') return [];
-      return each.kind === 'member' ? each.clusterId : UNNAMED_CLUSTER;
-    });
-    const [first, second = []] = [...Map.groupBy(clusters, (cluster) => cluster).values()].sort(
-      (a, b) => b.length - a.length,
-    );
+    const members = [...this.#context.links.all()].map(({ member }) => member.id);
+    const [first] = this.#votesOf(members);
     if (first === undefined) return;
+    // A member that has joined since this node's configuration was written is an outsider here, but so is a node of a discarded
+    // cluster that still dials this address. An outsider can therefore prevent a choice, but not make one.
+    const [second = []] = this.#votesOf([...members, ...this.outsiders]).filter(
+      ([each]) => each !== first[0],
+    );
     this.#metAt = Math.min(this.#metAt, now);
     const isWaiting = now - this.#metAt < DISK_RECORD_WAIT_MS;
-    const silent = isWaiting ? introductions.filter((each) => each === undefined).length : 0;
+    const silent = isWaiting ? members.filter((id) => !this.#handshakes.has(id)).length : 0;
     if (first.length > second.length + silent) this.#choose(first[0]!);
+  }
+
+  /** Returns the clusters of the peers that have data, in one list for each cluster, with the longest first. */
+  #votesOf(peers: readonly NodeId[]): string[][] {
+    const clusters = peers.flatMap((peer) => {
+      const introduction = this.#handshakes.get(peer)?.introduction;
+      if (introduction === undefined || introduction.kind === 'empty') return [];
+      return introduction.kind === 'member' ? introduction.clusterId : UNNAMED_CLUSTER;
+    });
+    return [...Map.groupBy(clusters, (cluster) => cluster).values()].sort((a, b) => b.length - a.length);
   }
 
   #choose(cluster: string): void {
