@@ -7,6 +7,7 @@
  * opened the store now.
  */
 
+import { isKey } from '../../src/adapters/storage/counted-rows.ts';
 import { type ByteString, equalBytes } from '../../src/base/bytes.ts';
 import { CodedError } from '../../src/base/errors.ts';
 import type { Prng } from '../../src/base/prng.ts';
@@ -110,6 +111,7 @@ export class SimDisk {
       hasLostPower: this.loss === lossOfPower,
       random: this.#prng,
       compression: RUN_LENGTHS,
+      isCounted: isKey,
       logBytes: this.#profile.logBytes,
       // Nodes hold a few thousand bytes, so some stores exceed this threshold.
       largeBytes: this.#profile.logBytes / 2,
