@@ -126,6 +126,7 @@ export class Lifecycle {
     lanes.adoptInClusterLane(topology);
     if (topology.hasSites) this.startSiteLane();
     lanes.adoptInSiteLane();
+    services.diskLoss.beforeAdoption(before, topology);
     groups.adoptTopology();
     // Send pending messages to departing members before their connections are closed.
     links.frames.epoch = topology.epoch;

@@ -119,7 +119,8 @@ export class Members {
       if (!group.members.includes(context.self) || this.#byGroupId.has(group.id)) continue;
       const member = new GroupMember(this.#environment, group, isNew);
       this.#byGroupId.set(group.id, member);
-      if (isNew && context.readiness.reason === 'lost') member.replica.lostData(false);
+      const { reason, lossId } = context.readiness;
+      if (isNew && (reason === 'lost' || lossId !== undefined)) member.replica.lostData(false);
     }
   }
 

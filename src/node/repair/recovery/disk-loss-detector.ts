@@ -381,17 +381,22 @@ export class DiskLossDetector implements FamilyHandler {
   }
 
   /**
+   * Marks the partitions that an epoch adds, as was done before it was stored. A loss found since then has left only those of the
+   * previous epoch marked. Call it before the epoch's logs are created, which would otherwise vote without a recovery.
+   */
+  beforeAdoption(before: Topology, topology: Topology): void {
+    this.#rebuild.beforeTopologyChange(before, topology);
+  }
+
+  /**
    * Follows a membership change. Departed members are no longer waited for.
    *
    * A new member is queried like any other, with two exceptions: it already answered in this run before it
    * left; or all members have answered and nothing is lost. In the second case the disk is intact, so it
    * knows every epoch that earlier runs knew, and none of those runs can have met the new member.
    */
-  topologyChanged(before: Topology, topology: Topology): void {
+  topologyChanged(_before: Topology, topology: Topology): void {
     const { identity, readiness, links, replica } = this.#context;
-    // This ran once before the epoch was stored. A loss found since then marked only the partitions of the previous
-    // epoch, so repeat it. Otherwise the partitions that this epoch adds would count as ready.
-    this.#rebuild.beforeTopologyChange(before, topology);
     this.#rebuild.topologyChanged(topology);
     const wasOnlyMember = this.#answers.size === 0;
     const isSure =

@@ -1,12 +1,13 @@
 /** A group whose majority have lost their disks refuses requests until an operator accepts the loss, and no other group does. */
 
 import assert from 'node:assert/strict';
-import { describe, test } from 'node:test';
+import { describe, mock, test } from 'node:test';
 import { byteString } from '../../../../src/base/bytes.ts';
 import type { RequestOptions, TransactionFunction } from '../../../../src/node/api/api.ts';
 import { CursorExpired, type FeedPage, type FeedRead } from '../../../../src/node/api/changes.ts';
 import type { LostMajority } from '../../../../src/node/api/lost-majority.ts';
 import { lossIdKey } from '../../../../src/node/repair/recovery/disk-loss.ts';
+import { DiskLossDetector } from '../../../../src/node/repair/recovery/disk-loss-detector.ts';
 import { policyFor } from '../../../../src/policy/policy.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { ManualStorage } from '../../../support/manual-storage.ts';
@@ -277,6 +278,21 @@ describe('a joined node that starts again with the epoch of its admission', () =
         ['enrol', true],
       );
       cluster.releaseAll();
+    },
+    'finds the loss while it stores the latest epoch': (cluster) => {
+      const answers = mock.method(DiskLossDetector.prototype, 'message', () => {});
+      cluster.wipe('n4');
+      const { storage, events } = cluster.machine('n4');
+      events.length = 0;
+      storage.automatic = false;
+      advanceUntil(cluster, () => {
+        if (events.includes('topology-learned')) answers.mock.restore();
+        else if (storage.pending.length > 0) storage.complete();
+        return events.includes('disk-lost-rows');
+      });
+      assert.equal(cluster.node('n4').topology.phase, 'enrol');
+      storage.automatic = true;
+      while (storage.pending.length > 0) storage.complete();
     },
     'restarts without peers': (cluster) => {
       cutBetween(cluster, 'n4', 'n1', 'n2', 'n3');
