@@ -13,6 +13,7 @@ import type { Table } from '../../src/ring/table.ts';
 import type { TopologyMember } from '../../src/topology/topology.ts';
 import type { Cluster, Machine } from '../world/cluster.ts';
 import { unsettledTopology } from '../world/inspection.ts';
+import { groupsOf } from '../world/leaders.ts';
 import type { Schedule } from '../world/schedule.ts';
 import { answerOnce, ScenarioError, type ScenarioRequest, takeAfter } from './scenario-syntax.ts';
 
@@ -124,6 +125,13 @@ export class ScenarioMembers {
   lose(id: string | undefined): void {
     const index = this.#members.indexOf(this.#member(id));
     if (this.#cluster.machines[index]!.state === 'present') this.#cluster.retire(index, true);
+  }
+
+  /** Accepts the loss that a node reports, as `dure node accept-loss` does. */
+  acceptLoss(machine: Machine): void {
+    const loss = machine.node && groupsOf(machine.node).lostMajorities.status();
+    if (loss === undefined) throw new ScenarioError(`${machine.id} reports no lost majority`);
+    this.#cluster.input(machine, (node) => node.acceptLoss(loss.disks, () => {}));
   }
 
   /** Gives a running process the latest topology, as if it had fetched it over HTTP. */

@@ -31,6 +31,7 @@
  * elect d k                       # transfers the leadership of the group of k to d, unless d has it
  * lose c                          # powers c off permanently
  * refresh c                       # c fetches the topology from its peers
+ * accept-loss a                   # accepts at a the loss for which a group waits
  * cut a b                         # a network partition; cut a > b, reconnect a b, isolate c, heal
  * drop a > b 30                   # percentage of frames (0 ends it); also duplicate, reorder,
  *                                 # delay a b 200 (milliseconds), corrupt a > b 3 (frames),
@@ -474,6 +475,7 @@ class Scenario {
     else if (verb === 'elect') this.#elect(this.#machine(first), second!);
     else if (verb === 'lose') this.#members!.lose(first);
     else if (verb === 'refresh') this.#members!.refreshTopology(this.#machine(first));
+    else if (verb === 'accept-loss') this.#members!.acceptLoss(this.#machine(first));
     else if (verb === 'isolate') this.#isolate(this.#machine(first));
     else if (verb === 'rot') this.#rot(this.#machine(first), tokens);
     else if (verb === 'busy') this.#cluster!.slowCpu(this.#machine(first).index, durationMs(second) * 1000);
