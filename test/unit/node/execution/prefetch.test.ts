@@ -76,17 +76,18 @@ describe('a cold row on a slow disk', () => {
     const [reader, writer] = [new PumpedClient(cluster, 'n1'), new PumpedClient(cluster, 'n1')];
     const answers = [reader.send('GET cold'), reader.send('GET warm')];
     cluster.pump();
-    // Only the value stays cold, so the write does not wait.
+    // Only the value stays cold, so the write waits at most for the read.
     Object.assign(disks[0]!, {
       mayBlock: true,
       isCold: (key: string, extent: string) => extent === 'value' && key === rowKeyOf('cold'),
     });
-    assert.equal(writer.askAndWait('MSET cold new warm new'), '+OK|');
+    answers.push(writer.send('MSET cold new warm new'));
+    cluster.advance(20);
     assert.ok(answers[0]!.pending);
     disks[0]!.isCold = () => false;
     disks[0]!.load();
     cluster.advance(20);
-    assert.deepEqual(answers.map(shown), ['$3|new|', '$3|new|']);
+    assert.deepEqual(answers.map(shown), ['$1|1|', '$1|2|', '+OK|']);
   });
 
   for (const id of ['n1', 'n2']) {
