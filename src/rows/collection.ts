@@ -11,7 +11,7 @@
  */
 
 import { CommandAssertionError } from '../base/assert.ts';
-import type { ByteString } from '../base/bytes.ts';
+import { BYTES_EMPTY, type ByteString } from '../base/bytes.ts';
 import { CodedError } from '../base/errors.ts';
 import { forEachInSteps, runToEnd, STEP_ITEMS, type Steps } from '../base/steps.ts';
 import { covers, type WriteEvent } from '../causality/version-set.ts';
@@ -75,6 +75,9 @@ const noMark = (): never => {
 
 /** The heap bytes of a change until it is written: its undo entry, its value, and the tables of `rowsInSteps`. */
 const changeBytes = 300;
+/** Stands in the undo log for a document that has been replaced. */
+const forgottenDocument: Entry = { name: '', value: { value: BYTES_EMPTY, expireAt: 0 }, part: undefined };
+
 export class Collection extends CollectionView {
   /** The kind that a missing key gets when its first value is set. */
   kindNew = 0;
@@ -116,6 +119,8 @@ export class Collection extends CollectionView {
   /** What the names added since then will add to `indexBytes`. */
   #indexBytesAdded = 0;
   #undoLog = emptyLog;
+  /** The savepoint of the running transaction. */
+  #transactionAt = 0;
   #state: Uint8Array | undefined = undefined;
   /** Every value in the version set that was read is a visible entry; none is dead or metadata. */
   #isAllVisible: boolean;
@@ -268,6 +273,28 @@ export class Collection extends CollectionView {
     if (reader === undefined) return;
     if (reader.documentBytes > temporaryBytesMax) throw tooManyDocumentsError(temporaryBytesMax);
     reader.documentBytes += bytes;
+  }
+
+  /** Call it when a transaction opens the collection. It frees the documents that the earlier ones have replaced. */
+  beginTransaction(): void {
+    for (let at = this.#transactionAt; at < this.changes; at++) this.#forgetDocumentAt(at);
+    this.#transactionAt = this.changes;
+  }
+
+  /** Call it before a command. It frees the document that the previous command of the transaction has replaced. */
+  forgetReplacedDocument(): void {
+    const at = this.changes - 1;
+    if (at > this.#transactionAt && this.reader !== undefined)
+      this.reader.documentBytes -= this.#forgetDocumentAt(at);
+  }
+
+  /** Returns the bytes that it frees. */
+  #forgetDocumentAt(changes: number): number {
+    const entry =
+      this.#kind === KIND_JSON ? this.#undoLog.forgetEntryAt(changes, forgottenDocument) : undefined;
+    const bytes = entry === undefined || entry === forgottenDocument ? 0 : bytesOfEntry(entry);
+    this.#bytesChanged -= bytes;
+    return bytes;
   }
 
   /** @throws CodedError `pair-too-large` */

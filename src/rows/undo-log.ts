@@ -77,6 +77,20 @@ export class UndoLog {
     return step;
   }
 
+  /** Replaces the entry that one step has written and the next has replaced, and returns it. Nothing may roll back to that savepoint. */
+  forgetEntryAt(changes: number, placeholder: Entry): Entry | undefined {
+    const [written, replaced] = [this.#steps[changes - 1], this.#steps[changes]];
+    if (
+      written?.name !== placeholder.name ||
+      replaced?.name !== placeholder.name ||
+      written.after === undefined
+    )
+      return undefined;
+    this.#steps[changes - 1] = { ...written, after: placeholder };
+    this.#steps[changes] = { ...replaced, before: placeholder };
+    return written.after;
+  }
+
   /** Returns true if any change other than `reaffirm` was made since the savepoint. */
   differsSince(changes: number): boolean {
     return this.#steps.findLastIndex(({ isReaffirmed }) => isReaffirmed !== true) >= changes;

@@ -542,6 +542,7 @@ export class TransactionView implements KeysView {
     collection.mayReaffirm = hasOtherWriters && !isLinearizablePolicy(policy, n);
     const { ttlMs = 0 } = policy;
     collection.expireAtNew = ttlMs === 0 ? 0 : this.wall + ttlMs;
+    if (collection.kind === KIND_JSON) collection.beginTransaction();
     state.opened = { collection, changes: collection.changes, bytes: collection.bytes };
     return collection;
   }
@@ -850,7 +851,9 @@ export class TransactionView implements KeysView {
       // The transaction has finished, so it can no longer be restarted.
       collection.onLost = undefined;
       if (!isChanged(opened)) continue;
-      this.bytesWritten += collection.bytesToWrite;
+      // The batch writes a document once, however many of its transactions change it.
+      const counted = collection.kind === KIND_JSON && opened.changes > 0 ? opened.bytes : 0;
+      this.bytesWritten += Math.max(0, collection.bytesToWrite - counted);
       state.written = { collection, context: collection.state };
     }
   }
