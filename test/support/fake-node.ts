@@ -444,6 +444,10 @@ export class FakeNode implements NodeApi {
 
   readonly copiedKeys: readonly ByteString[] = [];
 
+  readLocally<T>(read: () => T): T {
+    return read();
+  }
+
   runSteps(steps: Steps<void>): void {
     runToEnd(steps);
   }

@@ -94,8 +94,8 @@ export function readingValues(
 }
 
 export interface ReadingOptions {
-  /** Used instead of `run` for values that can be read in their row. */
-  readonly runInPlace?: (call: Call, values: EncodedValues) => RespValue;
+  /** Used instead of `run` for values that can be read in their row. If it returns undefined, their leader calls `run`. */
+  readonly runInPlace?: (call: Call, values: EncodedValues) => RespValue | undefined;
   /** Returns false if a large collection must be read at its leader, although this node has its index. */
   readonly mayUseIndex?: (call: Call, index: Collection) => boolean;
 }
@@ -140,19 +140,22 @@ export function readingAny(run: CollectionRun, options: ReadingOptions = {}): Ha
 
 function replyWithValues(call: Call, values: Values, run: CollectionRun, options: ReadingOptions): void {
   const { runInPlace, mayUseIndex } = options;
+  let reply: RespValue | undefined;
   if (values.hasParts) {
     const mayRun = !values.isClosed && mayUseIndex?.(call, values) !== false;
-    const reply = mayRun ? replyWithoutPause(() => run(call, values)) : undefined;
-    if (reply === undefined) executeAsTransaction([call]);
-    else {
-      countLookup(call, true);
-      call.reply(reply);
-    }
+    reply = mayRun ? call.node.readLocally(() => replyWithoutPause(() => run(call, values))) : undefined;
+  } else if (runInPlace !== undefined && values instanceof EncodedValues)
+    reply = call.node.readLocally(() => runInPlace(call, values));
+  else {
+    recordLookup(call, call.key, values.kind);
+    runAndReply(call, [collectionOf(values)], run);
     return;
   }
-  recordLookup(call, call.key, values.kind);
-  if (runInPlace !== undefined && values instanceof EncodedValues) call.reply(runInPlace(call, values));
-  else runAndReply(call, [collectionOf(values)], run);
+  if (reply === undefined) executeAsTransaction([call]);
+  else {
+    countLookup(call, true);
+    call.reply(reply);
+  }
 }
 
 function recordLookup(call: Call, key: ByteString, kind: number): void {

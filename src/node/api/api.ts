@@ -723,6 +723,11 @@ export interface NodeApi extends KeysApi {
    * change feed. Repeating it changes nothing. @param disks from `NodeStatus.lostMajority`
    */
   acceptLoss(disks: readonly LostDisk[], done: PolicyDone): void;
+  /**
+   * Runs a read that cannot pause, unless slow ones have used up the time of this event-loop iteration. It then returns undefined, and
+   * the caller must send the read as a request.
+   */
+  readLocally<T>(read: () => T): T | undefined;
   /** What will become of the members that are down. Undefined if none is, or replacement is turned off. */
   readonly replacement: ReplacementStatus | undefined;
   /** Returns this node's rebalancing progress. */

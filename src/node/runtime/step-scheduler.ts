@@ -14,6 +14,8 @@ import { InFlightRequest, type InFlightRequests } from './in-flight-requests.ts'
 const sliceMs = 3;
 /** A task is short until it has had this many slices. */
 const shortSlicesMax = 16;
+/** The time that slow reads get at their origin in one iteration, and the least time of such a read. The number of the others is bounded. */
+const slowReadsMs = { total: 20, each: 0.1 };
 
 /** Paused work. It is in the in-flight table, so that a drain waits for it and a shutdown ends it. */
 class Task extends InFlightRequest {
@@ -40,6 +42,7 @@ export class StepScheduler {
   readonly #stepsPerSlice: number;
   /** Oldest first. */
   readonly #tasks: Set<Task> = new Set();
+  #slowReadMs = 0;
 
   /**
    * @param now returns monotonic milliseconds
@@ -61,6 +64,18 @@ export class StepScheduler {
   run(steps: Steps<void>): void {
     const step = this.advance(steps);
     if (step.done !== true) this.#add(steps, step.value);
+  }
+
+  /** See `NodeApi.readLocally`. */
+  readLocally<T>(read: () => T): T | undefined {
+    if (this.#slowReadMs >= slowReadsMs.total) return undefined;
+    const began = this.#now();
+    const result = read();
+    const ms = this.#now() - began;
+    if (ms < slowReadsMs.each) return result;
+    this.#slowReadMs += ms;
+    this.#wake();
+    return result;
   }
 
   /** Runs work for one slice, or until it waits. Unless it is done, the caller passes it to `finish` or abandons it. */
@@ -118,6 +133,7 @@ export class StepScheduler {
   }
 
   endIteration(): void {
+    this.#slowReadMs = 0;
     if (this.#tasks.size === 0) return;
     const ready = [...this.#tasks].filter(({ isWaiting }) => !isWaiting);
     const long = ready.find(({ slices }) => slices > shortSlicesMax);

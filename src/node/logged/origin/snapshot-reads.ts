@@ -68,6 +68,14 @@ export function runOnSnapshot(
   wall: number,
   rowOf: RowSource,
 ): UpdateReply | CodedError | undefined {
+  return transaction.lane.node.steps.readLocally(() => runAtOnce(transaction, wall, rowOf));
+}
+
+function runAtOnce(
+  transaction: Transaction,
+  wall: number,
+  rowOf: RowSource,
+): UpdateReply | CodedError | undefined {
   const lane = transaction.lane;
   const view = new TransactionView(lane, new SnapshotKeys(lane, wall, rowOf), transaction);
   try {
