@@ -21,6 +21,7 @@ export const COMMAND_THRESHOLDS: Thresholds = {
   },
   // With fewer, a cell could be larger than the world.
   'commands/geo/geohash.ts': { cellsMax: 'unit/commands/geo' },
+  'commands/json/drafts.ts': { sharedBytesMin: [0], heldRatioMax: [1000] },
   'commands/keys/scan.ts': { countMax: [1, 3], pageKeys: [1, 3] },
   'commands/keys/sort.ts': { unloadedKeysMax: [1, 2], divisibleLookupsMax: [0, 2] },
   'commands/lists/commands.ts': { packedItemsMax: [0, 2] },

@@ -384,7 +384,8 @@ class CommandSequence implements PreparedTransaction {
           ? performOnAllKeys(data, execution.account, step.database, step.command, step.args)
           : performStep(view, inDatabase(execution, step.database), step);
       replies.add(isSteps(reply) ? yield* reply : reply);
-      if (at % STEP_ITEMS === STEP_ITEMS - 1) yield;
+      // A JSON command may work for milliseconds without a pause of its own.
+      if (at % STEP_ITEMS === STEP_ITEMS - 1 || step.command.spec.family === 'json') yield;
     }
     data.reportLookups(this.#scripts.server?.statistics);
     for (const published of outbox) replies.addDecoded(encodeOutboxMessage(published));

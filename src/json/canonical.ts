@@ -8,8 +8,11 @@
  */
 
 import { type ByteString, ByteWriter, byteString, bytesOf, utf8Bytes, utf8Text } from '../base/bytes.ts';
-import { CodedError } from '../base/errors.ts';
+import type { Steps } from '../base/steps.ts';
 import { isUtf8 } from '../base/utf8.ts';
+import type { WorkBudget } from './budget.ts';
+import { Children } from './children.ts';
+import { JsonError } from './error.ts';
 import { isDigit, JsonScanner, locatedFault, MINUS } from './scanner.ts';
 import {
   BACKSLASH,
@@ -18,31 +21,28 @@ import {
   COLON,
   COMMA,
   type JsonText,
-  OPEN_ARRAY,
   OPEN_OBJECT,
   QUOTE,
-  type Span,
 } from './spans.ts';
 
 /** The most arrays and objects that may enclose a value. */
 export const DEPTH_MAX = 128;
 
-/** Invalid JSON, or an invalid path, patch or change. Nothing has been changed. */
-export class JsonError extends CodedError {
-  constructor(message: string) {
-    super('invalid', 'fail', message);
-  }
-}
-
 /** An integer with no more digits fits 64 bits. */
 const shortDigitsMax = 18;
+const cost = { token: 12, conversion: 200 };
 
 /**
  * @param bytesMax bounds the work: no further value is read once the result is longer. The last value may exceed it
  * @throws JsonError with the line and column of the fault
  */
-export function canonicalJson(input: Uint8Array, bytesMax: number = Number.POSITIVE_INFINITY): JsonText {
-  return new Canonicalizer(input).document(bytesMax);
+export function canonicalJson(
+  input: Uint8Array,
+  budget: WorkBudget,
+  bytesMax: number = Number.POSITIVE_INFINITY,
+): Steps<JsonText> {
+  budget.allowFor(input);
+  return new Canonicalizer(input, budget, bytesMax).document();
 }
 
 /** @throws JsonError if the string has half of a surrogate pair, which UTF-8 cannot hold */
@@ -63,45 +63,50 @@ function doubleText(value: number): ByteString {
   return Number.isInteger(value) ? `${Object.is(value, -0) ? '-0' : value}.0` : String(value);
 }
 
-/** An object whose closing bracket has not been read. All positions are in the output. */
-interface OpenObject {
-  readonly first: number;
-  readonly members: Map<ByteString, Span>;
-  count: number;
-  memberStart: number;
-  name: ByteString;
-}
-
 class Canonicalizer {
   readonly #input: Uint8Array;
+  readonly #budget: WorkBudget;
+  readonly #bytesMax: number;
   readonly #scanner: JsonScanner;
   readonly #out: ByteWriter;
-  /** By depth; undefined for an array. */
-  readonly #objects: (OpenObject | undefined)[] = [undefined];
+  /** The members of the open objects, by depth. Their positions are in the output. */
+  readonly #members: Children[] = [];
+  /** Where the latest string of the output begins. */
+  #stringStart = 0;
 
-  constructor(input: Uint8Array) {
+  constructor(input: Uint8Array, budget: WorkBudget, bytesMax: number) {
     this.#input = input;
+    this.#budget = budget;
+    this.#bytesMax = bytesMax;
     this.#scanner = new JsonScanner(input);
-    this.#out = new ByteWriter(input.length);
+    this.#out = new ByteWriter(Math.min(input.length, bytesMax));
   }
 
-  document(bytesMax: number): JsonText {
+  *document(): Steps<JsonText> {
     const scanner = this.#scanner;
-    while (scanner.next()) {
-      const byte = this.#input[scanner.start]!;
-      if (byte === COLON) this.#endName();
-      else if (byte === COMMA) this.#endMember(this.#objects[scanner.depth]);
-      else if (byte === CLOSE_OBJECT) this.#endObject(this.#objects[scanner.depth + 1]!);
-      else if (byte !== CLOSE_ARRAY) {
-        if (this.#out.length > bytesMax)
-          this.#fail(`size limit exceeded: more than ${bytesMax} bytes without whitespace`);
-        this.#value(byte);
-        continue;
-      }
-      this.#out.u8(byte);
+    for (let stop = this.#copyTokens(); stop !== 'end'; stop = this.#copyTokens()) {
+      if (stop === 'pause') yield;
+      else yield* this.#endObject(stop);
     }
     if (scanner.fault !== undefined) this.#fail(scanner.fault, scanner.end);
     return this.#out.view();
+  }
+
+  /** Stops before the closing bracket of an object that may repeat a name, and returns its members. */
+  #copyTokens(): Children | 'pause' | 'end' {
+    const [scanner, budget] = [this.#scanner, this.#budget];
+    for (let from = scanner.end; scanner.next(); from = scanner.end) {
+      const byte = this.#input[scanner.start]!;
+      budget.spend(cost.token + 2 * (scanner.end - from));
+      if (byte === COLON) this.#members[scanner.depth]!.add(this.#stringStart);
+      const closed = byte === CLOSE_OBJECT ? this.#members[scanner.depth + 1]! : undefined;
+      if (closed !== undefined && closed.count > 1) return closed;
+      if (byte === COLON || byte === COMMA || byte === CLOSE_OBJECT || byte === CLOSE_ARRAY)
+        this.#out.u8(byte);
+      else this.#value(byte);
+      if (budget.isPauseDue()) return 'pause';
+    }
+    return 'end';
   }
 
   #fail(fault: string, at: number = this.#scanner.start): never {
@@ -110,17 +115,16 @@ class Canonicalizer {
 
   /** Writes a name, a scalar or an opening bracket. */
   #value(byte: number): void {
+    if (this.#out.length > this.#bytesMax)
+      this.#fail(`size limit exceeded: more than ${this.#bytesMax} bytes without whitespace`);
     if (byte === QUOTE) this.#string();
     else if (byte === MINUS || isDigit(byte)) this.#number();
     else this.#copyToken();
-    if (byte !== OPEN_ARRAY && byte !== OPEN_OBJECT) return;
     const { depth } = this.#scanner;
     if (depth > DEPTH_MAX) this.#fail(`recursion limit exceeded: more than ${DEPTH_MAX} levels of nesting`);
-    const first = this.#out.length;
-    this.#objects[depth] =
-      byte === OPEN_OBJECT
-        ? { first, members: new Map(), count: 0, memberStart: first, name: '' }
-        : undefined;
+    if (byte !== OPEN_OBJECT) return;
+    this.#members[depth] ??= new Children();
+    this.#members[depth].clear();
   }
 
   #copyToken(): void {
@@ -131,30 +135,34 @@ class Canonicalizer {
     for (let at = start; at < end; at++) out.bytes[out.length++] = input[at]!;
   }
 
-  #endName(): void {
-    const object = this.#objects[this.#scanner.depth]!;
-    object.name = byteString(this.#out.bytes, object.memberStart, this.#out.length);
-  }
-
-  #endMember(object: OpenObject | undefined): void {
-    if (object === undefined) return;
-    object.members.set(object.name, { start: object.memberStart, end: this.#out.length });
-    object.count++;
-    object.memberStart = this.#out.length + 1;
-  }
-
   /** Rewrites the members if a name is repeated. */
-  #endObject(object: OpenObject): void {
-    const out = this.#out;
-    const { first, members } = object;
-    if (out.length > first) this.#endMember(object);
-    if (members.size === object.count) return;
-    const written = new Uint8Array(out.bytes.subarray(first, out.length));
-    out.length = first;
-    for (const { start, end } of members.values()) {
-      if (out.length > first) out.u8(COMMA);
-      out.raw(written.subarray(start - first, end - first));
+  *#endObject(members: Children): Steps<void> {
+    const [out, budget] = [this.#out, this.#budget];
+    members.end = out.length;
+    /** For each first member of a name, the last one. It is -1 for the others. */
+    let lasts: Int32Array | undefined;
+    for (let at = 1; at < members.count; at++) {
+      const first = members.find(out.bytes, out.bytes, members.startOf(at), budget);
+      if (first < at) {
+        lasts ??= new Int32Array(members.count).map((_, ordinal) => ordinal);
+        [lasts[first], lasts[at]] = [at, -1];
+      }
+      if (budget.isPauseDue()) yield;
     }
+    if (lasts !== undefined) {
+      const from = members.startOf(0);
+      const written = out.bytes.slice(from, out.length);
+      out.length = from;
+      for (const last of lasts) {
+        if (last < 0) continue;
+        if (out.length > from) out.u8(COMMA);
+        const member = written.subarray(members.startOf(last) - from, members.endOf(last) - from);
+        out.raw(member);
+        budget.spend(2 * cost.token + member.length / 4);
+        if (budget.isPauseDue()) yield;
+      }
+    }
+    out.u8(CLOSE_OBJECT);
   }
 
   #string(): void {
@@ -162,6 +170,7 @@ class Canonicalizer {
     const { start, end } = this.#scanner;
     out.reserve(end - start);
     const { bytes, length } = out;
+    this.#stringStart = length;
     let [bits, hasEscape] = [0, false];
     for (let at = start; at < end; at++) {
       const byte = input[at]!;
@@ -174,6 +183,7 @@ class Canonicalizer {
       out.length += end - start;
       return;
     }
+    this.#budget.spend(cost.conversion);
     const value: string = JSON.parse(utf8Text(input.subarray(start, end)));
     if (!value.isWellFormed()) this.#fail('unpaired surrogate in the string');
     out.raw(stringText(value));
@@ -190,6 +200,7 @@ class Canonicalizer {
       this.#copyToken();
       return;
     }
+    this.#budget.spend(cost.conversion);
     const digits = byteString(input, start, end);
     const double = Number(digits);
     if (!Number.isFinite(double)) this.#fail('number out of range', end);

@@ -1,91 +1,105 @@
-/** JSON Merge Patch (RFC 7396). The patch and the target are each scanned once, however deeply they are nested. */
+/** JSON Merge Patch (RFC 7396). Members keep their places, and new ones follow them. */
 
-import { type ByteString, ByteWriter, byteString, isTextAt } from '../base/bytes.ts';
+import { ByteWriter, isTextAt } from '../base/bytes.ts';
+import type { Steps } from '../base/steps.ts';
+import type { WorkBudget } from './budget.ts';
+import type { Draft } from './draft.ts';
+import { Outline } from './outline.ts';
 import {
   CLOSE_OBJECT,
   COMMA,
-  endOfString,
-  endOfValue,
-  hasChildren,
+  childrenOf,
   type JsonText,
+  nameSpanOf,
   OPEN_OBJECT,
+  rootOf,
+  textAt,
 } from './spans.ts';
 
-/** A value of the patch: the changes of an object's members, by their names with quotes and colon; a new value; or a removal. */
-type Change = Map<ByteString, Change> | JsonText | null;
+/** An object that is this many times larger than its patch is changed member by member. That is faster, but takes more memory. */
+const rewrittenRatioMax = 64;
+const memberUnits = 64;
 
-/** Returns the patched value. Members keep their places, and new ones follow them. @param target undefined if there is none */
-export function mergePatched(target: JsonText | undefined, patch: JsonText): JsonText {
+export function* mergeInto(target: Draft, patch: JsonText, budget: WorkBudget): Steps<void> {
+  const areObjects = patch[0] === OPEN_OBJECT && target.type === 'object';
+  if (!areObjects || target.bytes <= rewrittenRatioMax * patch.length) {
+    target.replace(yield* mergePatched(areObjects ? target.text(budget) : undefined, patch, budget), budget);
+    return;
+  }
+  // As any merge, it counts as a write even if it changes nothing.
+  target.touch();
+  budget.spend(patch.length);
+  for (const member of childrenOf(patch, rootOf(patch))) {
+    const [name, value] = [textAt(patch, nameSpanOf(member)), textAt(patch, member)];
+    const child = target.child(name, budget);
+    if (isTextAt(value, 0, 'null')) child?.remove(budget);
+    else if (child !== undefined) yield* mergeInto(child, value, budget);
+    else target.add(name, yield* mergePatched(undefined, value, budget), budget);
+    budget.spend(4 * memberUnits);
+    if (budget.isPauseDue()) yield;
+  }
+}
+
+/** Returns the patched value. @param target undefined if there is none */
+export function* mergePatched(
+  target: JsonText | undefined,
+  patch: JsonText,
+  budget: WorkBudget,
+): Steps<JsonText> {
   if (patch[0] !== OPEN_OBJECT) return patch;
-  const changes = new Map<ByteString, Change>();
-  readChanges(patch, 0, changes);
   const out = new ByteWriter((target?.length ?? 0) + patch.length);
-  writeMerged(out, changes, target?.[0] === OPEN_OBJECT ? target : undefined, 0);
+  yield* writeMerged(
+    out,
+    new Outline(target ?? patch),
+    target === undefined ? -1 : 0,
+    new Outline(patch),
+    0,
+    budget,
+  );
   return out.view();
 }
 
-/** Returns the end of the object at `start`. @param visit gets a name and the start of its value, and returns the end of that value */
-function visitMembers(
-  text: JsonText,
-  start: number,
-  visit: (name: ByteString, start: number) => number,
-): number {
-  if (!hasChildren(text, start)) return start + 2;
-  let at = start;
-  do {
-    const valueStart = endOfString(text, at + 1) + 1;
-    at = visit(byteString(text, at + 1, valueStart), valueStart);
-  } while (text[at] === COMMA);
-  return at + 1;
-}
-
-function readChanges(patch: JsonText, objectStart: number, changes: Map<ByteString, Change>): number {
-  return visitMembers(patch, objectStart, (name, start) => {
-    if (patch[start] === OPEN_OBJECT) {
-      const inner = new Map<ByteString, Change>();
-      changes.set(name, inner);
-      return readChanges(patch, start, inner);
-    }
-    const end = endOfValue(patch, start);
-    changes.set(name, isTextAt(patch, start, 'null') ? null : patch.subarray(start, end));
-    return end;
-  });
-}
-
-/** Consumes the changes, and returns the end of the target's object. @param target undefined if there is no object to change */
-function writeMerged(
+/** @param inTarget where the value to change begins; -1 if there is none @param inPatch where an object begins */
+function* writeMerged(
   out: ByteWriter,
-  changes: Map<ByteString, Change>,
-  target: JsonText | undefined,
-  objectStart: number,
-): number {
+  target: Outline,
+  inTarget: number,
+  patch: Outline,
+  inPatch: number,
+  budget: WorkBudget,
+): Steps<void> {
   out.u8(OPEN_OBJECT);
   const first = out.length;
-  const writeName = (name: ByteString): void => {
+  const write = (text: JsonText, from: number, to: number): void => {
     if (out.length > first) out.u8(COMMA);
-    out.rawText(name);
+    out.raw(text.subarray(from, to));
   };
-  const writeMember = (name: ByteString, change: Change): void => {
-    if (change === null) return;
-    writeName(name);
-    if (change instanceof Map) writeMerged(out, change, undefined, 0);
-    else out.raw(change);
+  /** Returns the steps that remain if the change is an object. @param at where its name begins */
+  const writeChange = (at: number, old: number): Steps<void> | undefined => {
+    const start = patch.valueAt(inPatch, at, budget);
+    if (isTextAt(patch.text, start, 'null')) return undefined;
+    const isObject = patch.text[start] === OPEN_OBJECT;
+    write(patch.text, at, isObject ? start : patch.endOf(start, budget));
+    return isObject ? writeMerged(out, target, old, patch, start, budget) : undefined;
   };
-  const objectEnd =
-    target === undefined
-      ? 0
-      : visitMembers(target, objectStart, (name, start) => {
-          const change = changes.get(name);
-          changes.delete(name);
-          if (change instanceof Map && target[start] === OPEN_OBJECT) {
-            writeName(name);
-            return writeMerged(out, change, target, start);
-          }
-          const end = endOfValue(target, start);
-          writeMember(name, change === undefined ? target.subarray(start, end) : change);
-          return end;
-        });
-  for (const [name, change] of changes) writeMember(name, change);
+  const hasTarget = inTarget >= 0 && target.text[inTarget] === OPEN_OBJECT;
+  for (const isOld of hasTarget ? [true, false] : [false]) {
+    const [own, parent] = isOld ? [target, inTarget] : [patch, inPatch];
+    for (let at = own.nextChild(parent); at >= 0;) {
+      const start = own.valueAt(parent, at, budget);
+      const end = own.endOf(start, budget);
+      const name = own.text.subarray(at, start - 1);
+      let inner: Steps<void> | undefined;
+      if (isOld) {
+        const change = patch.find(inPatch, name, budget);
+        if (change < 0) write(own.text, at, end);
+        else inner = writeChange(change, start);
+      } else if (!hasTarget || target.find(inTarget, name, budget) < 0) inner = writeChange(at, -1);
+      if (inner !== undefined) yield* inner;
+      at = own.nextChild(parent, end);
+      budget.spend(memberUnits);
+      if (budget.isPauseDue()) yield;
+    }
+  }
   out.u8(CLOSE_OBJECT);
-  return objectEnd;
 }

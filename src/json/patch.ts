@@ -12,35 +12,18 @@
  * The text may be canonical or exact (`exact.ts`).
  */
 
-import { type ByteString, byteString, bytesOf, equalBytes } from '../base/bytes.ts';
-import { JsonError, numberText, stringText } from './canonical.ts';
+import { byteString, bytesOf } from '../base/bytes.ts';
+import { type Steps, stepsOf } from '../base/steps.ts';
+import type { WorkBudget } from './budget.ts';
+import { numberText, stringText } from './canonical.ts';
+import type { Draft } from './draft.ts';
+import { areEqual, isNumber } from './equality.ts';
+import { JsonError } from './error.ts';
 import { exactJson } from './exact.ts';
-import { mergePatched } from './merge-patch.ts';
-import {
-  childAt,
-  formatPointer,
-  indexOf,
-  type Pointer,
-  parsePointer,
-  quoted,
-  type ScanBudget,
-  spanAt,
-} from './pointer.ts';
-import { isDigit } from './scanner.ts';
-import {
-  type Child,
-  childrenOf,
-  type JsonText,
-  memberOf,
-  OPEN_ARRAY,
-  OPEN_OBJECT,
-  QUOTE,
-  rootOf,
-  type Span,
-  stringAt,
-  textAt,
-} from './spans.ts';
-import { addition, checkDepth, insertion, removal, replacement, type Splice, spliced } from './splices.ts';
+import { mergeInto, mergePatched } from './merge-patch.ts';
+import { Outline } from './outline.ts';
+import { formatPointer, keyOf, type Pointer, parsePointer, quoted } from './pointer.ts';
+import { type JsonText, OPEN_ARRAY, QUOTE, rootOf, stringAt } from './spans.ts';
 
 export const PATCH_OPERATIONS_MAX = 1000;
 
@@ -55,34 +38,43 @@ export type PatchOperation = { readonly path: Pointer } & (
 /** A valid patch does not fit the value: a path is missing, a test fails, or a value has another type. */
 export class PatchConflict extends JsonError {}
 
-/** Runs the work of one operation, and names that in its error. */
-function forOperation<T>(at: number, work: () => T): T {
-  try {
-    return work();
-  } catch (error) {
-    if (!(error instanceof JsonError)) throw error;
-    throw new (error instanceof PatchConflict ? PatchConflict : JsonError)(
-      `operation ${at}: ${error.message}`,
-    );
-  }
+/** Names the operation in its error. */
+function errorOfOperation(at: number, error: unknown): unknown {
+  if (!(error instanceof JsonError)) return error;
+  return new (error instanceof PatchConflict ? PatchConflict : JsonError)(
+    `operation ${at}: ${error.message}`,
+  );
 }
 
 /** The values keep the text of their numbers. @throws JsonError */
-export function parsePatch(input: Uint8Array): readonly PatchOperation[] {
-  const text = exactJson(input);
-  if (text[0] !== OPEN_ARRAY) throw new JsonError('a JSON Patch is an array of operations');
-  const spans = childrenOf(text, rootOf(text))
-    .take(PATCH_OPERATIONS_MAX + 1)
-    .toArray();
-  if (spans.length > PATCH_OPERATIONS_MAX)
+export function* parsePatch(input: Uint8Array, budget: WorkBudget): Steps<PatchOperation[]> {
+  const patch = new Outline(yield* exactJson(input, budget));
+  if (patch.text[0] !== OPEN_ARRAY) throw new JsonError('a JSON Patch is an array of operations');
+  const elements = patch.childrenOf(0, budget);
+  if (elements.count > PATCH_OPERATIONS_MAX)
     throw new JsonError(`a patch has at most ${PATCH_OPERATIONS_MAX} operations`);
-  return spans.map((span, at) => forOperation(at, () => parseOperation(text, span)));
+  const operations: PatchOperation[] = [];
+  try {
+    while (operations.length < elements.count) {
+      operations.push(parseOperation(patch, elements.startOf(operations.length), budget));
+      if (budget.isPauseDue()) yield;
+    }
+  } catch (error) {
+    throw errorOfOperation(operations.length, error);
+  }
+  return operations;
 }
 
-function parseOperation(text: JsonText, span: Span): PatchOperation {
+function parseOperation(patch: Outline, object: number, budget: WorkBudget): PatchOperation {
+  const member = (name: string): JsonText | undefined => {
+    const at = patch.find(object, stringText(name), budget);
+    if (at < 0) return undefined;
+    const start = patch.valueAt(object, at, budget);
+    return patch.text.subarray(start, patch.endOf(start, budget));
+  };
   const string = (name: string): string => {
-    const member = memberOf(text, span, stringText(name));
-    if (member !== undefined && text[member.start] === QUOTE) return stringAt(text, member);
+    const text = member(name);
+    if (text?.[0] === QUOTE) return stringAt(text, rootOf(text));
     throw new JsonError(`expected an object with a string in "${name}"`);
   };
   const name = string('op');
@@ -102,9 +94,8 @@ function parseOperation(text: JsonText, span: Span): PatchOperation {
     throw new JsonError(
       `${quoted(name)} is none of ${VALUE_OPERATIONS.join(', ')}, remove, unset, move and copy`,
     );
-  const member = memberOf(text, span, stringText('value'));
-  if (member === undefined) throw new JsonError(`${op} needs a "value"`);
-  const value = textAt(text, member);
+  const value = member('value');
+  if (value === undefined) throw new JsonError(`${op} needs a "value"`);
   if (op === 'increment' && numberOf(value) === undefined)
     throw new JsonError('increment needs a number in "value"');
   return { op, path, value };
@@ -114,144 +105,140 @@ function startsWith(pointer: Pointer, prefix: Pointer): boolean {
   return prefix.every((token, at) => token === pointer[at]);
 }
 
-export interface Patched {
-  /** The same object as before if no operation has written. */
-  readonly text: JsonText;
-  /** The result of each `increment`. */
-  readonly sums: readonly JsonText[];
-}
-
-/** @throws PatchConflict; JsonError beyond a limit */
-export function patched(text: JsonText, operations: readonly PatchOperation[], budget: ScanBudget): Patched {
-  const editor = new Editor(text, budget);
-  for (const [at, operation] of operations.entries()) forOperation(at, () => editor.apply(operation));
-  return editor;
+/** Returns the result of each `increment`. @throws PatchConflict; JsonError beyond a limit. The document is then unusable */
+export function* applyPatch(
+  document: Draft,
+  operations: readonly PatchOperation[],
+  budget: WorkBudget,
+): Steps<JsonText[]> {
+  const editor = new Editor(document, budget);
+  for (const [at, operation] of operations.entries()) {
+    if (at > 0 && budget.isPauseDue()) yield;
+    try {
+      yield* editor.apply(operation);
+      document.endOperation(budget);
+    } catch (error) {
+      throw errorOfOperation(at, error);
+    }
+  }
+  return editor.sums;
 }
 
 /** Where a pointer leads. The whole document has no `parent`. */
 interface Place {
   readonly path: Pointer;
-  readonly parent: Span | undefined;
-  readonly child: Child | undefined;
+  readonly parent: Draft | undefined;
+  readonly child: Draft | undefined;
 }
 
 const zero = bytesOf('0');
 const emptyArray = bytesOf('[]');
+const levelUnits = 200;
 
 function conflict(path: Pointer, fault: string): never {
   throw new PatchConflict(`${path.length === 0 ? 'the value' : quoted(formatPointer(path))} ${fault}`);
 }
 
-function existing({ path, child }: Place): Child {
+function existing({ path, child }: Place): Draft {
   return child ?? conflict(path, 'does not exist');
 }
 
-class Editor implements Patched {
-  text: JsonText;
+class Editor {
   readonly sums: JsonText[] = [];
-  readonly #budget: ScanBudget;
+  readonly #document: Draft;
+  readonly #budget: WorkBudget;
 
-  constructor(text: JsonText, budget: ScanBudget) {
-    this.text = text;
+  constructor(document: Draft, budget: WorkBudget) {
+    this.#document = document;
     this.#budget = budget;
   }
 
-  apply(operation: PatchOperation): void {
+  *apply(operation: PatchOperation): Steps<void> {
     const { path } = operation;
     if ('from' in operation) this.#copy(operation.from, path, operation.op === 'move');
-    else if ('value' in operation) this.#applyValue(operation.op, this.#placeOf(path), operation.value);
-    else if (operation.op === 'remove' || spanAt(this.text, path, this.#budget) !== undefined)
-      this.#splice(removal(existing(this.#placeOf(path))));
+    else if ('value' in operation)
+      yield* this.#applyValue(operation.op, this.#placeOf(path), operation.value);
+    else (operation.op === 'remove' ? existing(this.#placeOf(path)) : this.#find(path))?.remove(this.#budget);
   }
 
-  #applyValue(op: (typeof VALUE_OPERATIONS)[number], place: Place, value: JsonText): void {
+  *#applyValue(op: (typeof VALUE_OPERATIONS)[number], place: Place, value: JsonText): Steps<void> {
+    const budget = this.#budget;
     const { path, child } = place;
-    if (op === 'replace' || op === 'test') existing(place);
-    const current = child && textAt(this.text, child);
-    if (op === 'test' && path.length === 0) this.#budget.charge(this.text.length);
     switch (op) {
       case 'add':
-        this.#add(place, value);
-        break;
+        return this.#add(place, value);
       case 'replace':
+        return existing(place).replace(value, budget);
       case 'set':
-        this.#set(place, value);
-        break;
+        return this.#set(place, value);
       case 'test':
-        if (!areEqual(current!, value, this.#budget)) conflict(path, 'differs from the value of the test');
-        break;
+        if (yield* stepsOf(areEqual(existing(place).text(budget), value, areNumbersEqual, budget))) return;
+        return conflict(path, 'differs from the value of the test');
       case 'increment': {
-        const sum = sumOf(
-          path,
-          numberOf(current ?? zero) ?? conflict(path, 'is not a number'),
-          numberOf(value)!,
-        );
-        this.#set(place, sum);
-        this.sums.push(sum);
-        break;
+        const current = numberOf(child?.text(budget) ?? zero) ?? conflict(path, 'is not a number');
+        this.sums.push(sumOf(path, current, numberOf(value)!));
+        return this.#set(place, this.sums.at(-1)!);
       }
       case 'append': {
-        const array = current ?? emptyArray;
-        if (array[0] !== OPEN_ARRAY) conflict(path, 'is not an array');
-        this.#set(place, spliced(array, [insertion(rootOf(array), [value])]));
-        break;
+        if (child === undefined) this.#set(place, emptyArray);
+        const array = child ?? this.#find(path)!;
+        if (array.type !== 'array') conflict(path, 'is not an array');
+        return array.add(array.length(budget), value, budget);
       }
       case 'merge':
-        // A merge also looks up each member's name, which costs several scans.
-        this.#budget.charge(4 * ((current?.length ?? 0) + value.length));
-        this.#set(place, mergePatched(current, value));
+        if (child !== undefined) yield* mergeInto(child, value, budget);
+        else this.#set(place, yield* mergePatched(undefined, value, budget));
     }
   }
 
-  #placeOf(path: Pointer): Place {
-    if (path.length === 0) return { path, parent: undefined, child: { nameStart: 0, ...rootOf(this.text) } };
-    const above = path.slice(0, -1);
-    const parent = spanAt(this.text, above, this.#budget) ?? conflict(above, 'does not exist');
-    const opening = this.text[parent.start];
-    if (opening !== OPEN_OBJECT && opening !== OPEN_ARRAY)
-      conflict(above, 'is neither an object nor an array');
-    return { path, parent, child: childAt(this.text, parent, path.at(-1)!, this.#budget) };
+  #find(path: Pointer, from: Draft = this.#document): Draft | undefined {
+    this.#budget.spend(path.length * levelUnits);
+    return path.reduce<Draft | undefined>((parent, token) => {
+      const key = parent && keyOf(token, parent.type === 'array');
+      return key === undefined ? undefined : parent!.child(key, this.#budget);
+    }, from);
   }
 
-  #splice(splice: Splice): void {
-    this.text = spliced(this.text, [splice]);
-    this.#budget.charge(this.text.length);
+  #placeOf(path: Pointer): Place {
+    if (path.length === 0) return { path, parent: undefined, child: this.#document };
+    const above = path.slice(0, -1);
+    const parent = this.#find(above) ?? conflict(above, 'does not exist');
+    if (parent.type !== 'object' && parent.type !== 'array')
+      conflict(above, 'is neither an object nor an array');
+    return { path, parent, child: this.#find(path.slice(-1), parent) };
   }
 
   #set(place: Place, value: JsonText): void {
     const { path, parent, child } = place;
-    checkDepth(path.length, value);
-    if (child === undefined && this.text[parent!.start] === OPEN_OBJECT)
-      this.#splice(addition(parent!, stringText(path.at(-1)!), value));
-    else this.#splice(replacement(existing(place), value));
+    if (child === undefined && parent!.type === 'object')
+      parent!.add(stringText(path.at(-1)!), value, this.#budget);
+    else existing(place).replace(value, this.#budget);
   }
 
   #add(place: Place, value: JsonText): void {
-    const { path, parent, child } = place;
-    if (parent === undefined || this.text[parent.start] === OPEN_OBJECT) {
+    const { path, parent } = place;
+    if (parent?.type !== 'array') {
       this.#set(place, value);
       return;
     }
-    const token = path.at(-1)!;
-    const length = (): number => this.#budget.childrenOf(this.text, parent).reduce((count) => count + 1, 0);
-    if (child === undefined && token !== '-' && indexOf(token) !== length())
-      conflict(path, 'is no position in its array');
-    checkDepth(path.length, value);
-    this.#splice(insertion(parent, [value], child));
+    const length = parent.length(this.#budget);
+    const index = path.at(-1) === '-' ? length : keyOf(path.at(-1)!, true);
+    if (typeof index !== 'number' || index > length) conflict(path, 'is no position in its array');
+    parent.add(index, value, this.#budget);
   }
 
   #copy(from: Pointer, path: Pointer, isMove: boolean): void {
     const source = existing(this.#placeOf(from));
-    const value = textAt(this.text, source);
     if (isMove && startsWith(from, path) && from.length === path.length) return;
-    if (isMove) this.#splice(removal(source));
+    const value = source.text(this.#budget);
+    if (isMove) source.remove(this.#budget);
     this.#add(this.#placeOf(path), value);
   }
 }
 
 /** Returns an integer as a bigint, and undefined for anything but a number. */
 function numberOf(value: JsonText): bigint | number | undefined {
-  if (value[0] !== 0x2d && !isDigit(value[0])) return undefined;
+  if (!isNumber(value)) return undefined;
   const digits = byteString(value);
   return /[.eE]/.test(digits) ? Number(digits) : BigInt(digits);
 }
@@ -272,25 +259,9 @@ function sumOf(path: Pointer, a: bigint | number, b: bigint | number): JsonText 
   return Number.isFinite(sum) ? numberText(sum) : conflict(path, 'would overflow');
 }
 
-/** RFC 6902, section 4.6: numbers are compared by value, and the order of members does not count. */
-function areEqual(a: JsonText, b: JsonText, budget: ScanBudget): boolean {
-  if (equalBytes(a, b)) return true;
-  const [x, y] = [numberOf(a), numberOf(b)];
+/** RFC 6902, section 4.6: numbers are compared by value. */
+function areNumbersEqual(a: JsonText, b: JsonText): boolean {
+  const [x, y] = [numberOf(a)!, numberOf(b)!];
   // Unlike `===`, these operators compare a bigint with a number, and do so exactly.
-  if (x !== undefined && y !== undefined) return x <= y && x >= y;
-  if (a[0] !== b[0] || (a[0] !== OPEN_OBJECT && a[0] !== OPEN_ARRAY)) return false;
-  const childrenByName = (text: JsonText): Map<ByteString | number, Span> =>
-    new Map(
-      budget
-        .childrenOf(text, rootOf(text))
-        .map((child, at) => [byteString(text, child.nameStart, child.start) || at, child]),
-    );
-  const [ofA, ofB] = [childrenByName(a), childrenByName(b)];
-  return (
-    ofA.size === ofB.size &&
-    ofA.entries().every(([name, child]) => {
-      const other = ofB.get(name);
-      return other !== undefined && areEqual(textAt(a, child), textAt(b, other), budget);
-    })
-  );
+  return x <= y && x >= y;
 }

@@ -1,32 +1,22 @@
 /** Compares the values in a filter as Redis does. */
 
-import { compareBytes, equalBytes, utf8Bytes } from '../base/bytes.ts';
-import { type PathBudget, spend } from './path.ts';
+import { compareBytes, utf8Bytes } from '../base/bytes.ts';
+import type { Stepwise } from '../base/steps.ts';
+import type { WorkBudget } from './budget.ts';
+import { areEqual } from './equality.ts';
 import type { Comparator } from './path-syntax.ts';
-import {
-  BACKSLASH,
-  childrenOf,
-  type JsonText,
-  memberOf,
-  nameSpanOf,
-  nextChild,
-  numberAt,
-  rootOf,
-  stringAt,
-  textAt,
-  typeAt,
-} from './spans.ts';
+import { BACKSLASH, type JsonText, numberAt, rootOf, stringAt, typeAt } from './spans.ts';
 
 const cost = { comparison: 160, byte: 2, unescaping: 500 };
 
-/** Values of different types are unequal, and have no order. */
+/** Values of different types are unequal, and have no order. 2 equals 2.0. */
 export function holds(
   left: JsonText,
   comparator: Exclude<Comparator, '!='>,
   right: JsonText,
-  budget: PathBudget,
-): boolean {
-  if (comparator === '==') return areEqual(left, right, budget);
+  budget: WorkBudget,
+): Stepwise<boolean> {
+  if (comparator === '==') return areEqual(left, right, areNumbersEqual, budget);
   const order = orderOf(left, right, budget);
   if (order === 0) return comparator === '<=' || comparator === '>=';
   return comparator === '<' || comparator === '<=' ? order < 0 : order > 0;
@@ -37,13 +27,13 @@ function kindOf(value: JsonText): string {
   return type === 'integer' ? 'number' : type;
 }
 
-function charge(budget: PathBudget, a: JsonText, b: JsonText): void {
-  spend(budget, cost.comparison + (a.length + b.length) * cost.byte);
+function areNumbersEqual(a: JsonText, b: JsonText): boolean {
+  return numberOrder(a, b) === 0;
 }
 
 /** Returns NaN if the values have no order. Strings are ordered by code point, and false precedes true. */
-function orderOf(a: JsonText, b: JsonText, budget: PathBudget): number {
-  charge(budget, a, b);
+function orderOf(a: JsonText, b: JsonText, budget: WorkBudget): number {
+  budget.spend(cost.comparison + (a.length + b.length) * cost.byte);
   const kind = kindOf(a);
   if (kind !== kindOf(b) || kind === 'array' || kind === 'object') return Number.NaN;
   if (kind === 'string') return compareBytes(contentOf(a, budget), contentOf(b, budget));
@@ -56,27 +46,8 @@ function numberOrder(a: JsonText, b: JsonText): number {
   return typeof x === 'bigint' && typeof y === 'bigint' ? Number(x - y) : Number(x) - Number(y);
 }
 
-function contentOf(string: JsonText, budget: PathBudget): Uint8Array {
+function contentOf(string: JsonText, budget: WorkBudget): Uint8Array {
   if (!string.includes(BACKSLASH)) return string.subarray(1, -1);
-  spend(budget, cost.unescaping + string.length * cost.byte);
+  budget.spend(cost.unescaping + string.length * cost.byte);
   return utf8Bytes(stringAt(string, rootOf(string)));
-}
-
-/** The order of members does not matter, and 2 equals 2.0. */
-function areEqual(a: JsonText, b: JsonText, budget: PathBudget): boolean {
-  charge(budget, a, b);
-  if (equalBytes(a, b)) return true;
-  const kind = kindOf(a);
-  if (kind !== kindOf(b)) return false;
-  if (kind === 'number') return numberOrder(a, b) === 0;
-  if (kind !== 'array' && kind !== 'object') return false;
-  let inStep = nextChild(b, rootOf(b));
-  for (const child of childrenOf(a, rootOf(a))) {
-    if (inStep === undefined) return false;
-    if (kind === 'object') spend(budget, b.length);
-    const other = kind === 'array' ? inStep : memberOf(b, rootOf(b), textAt(a, nameSpanOf(child)));
-    if (other === undefined || !areEqual(textAt(a, child), textAt(b, other), budget)) return false;
-    inStep = nextChild(b, rootOf(b), inStep);
-  }
-  return inStep === undefined;
 }

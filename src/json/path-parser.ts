@@ -12,11 +12,16 @@
  */
 
 import { byteString, bytesOf, isTextAt, utf8Text } from '../base/bytes.ts';
+import { runToEnd, type Steps } from '../base/steps.ts';
 import { isUtf8 } from '../base/utf8.ts';
-import { canonicalJson, JsonError, stringText } from './canonical.ts';
-import type { JsonPath, Match, PathBudget } from './path.ts';
-import { PatternMatcher } from './path-pattern.ts';
-import { selected } from './path-selection.ts';
+import type { WorkBudget } from './budget.ts';
+import { canonicalJson, stringText } from './canonical.ts';
+import type { Draft } from './draft.ts';
+import { JsonError } from './error.ts';
+import type { Outline } from './outline.ts';
+import type { JsonPath, Match } from './path.ts';
+import { type CompiledPatterns, PatternMatcher } from './path-pattern.ts';
+import { fromStart, selected } from './path-selection.ts';
 import type { Comparator, Condition, Step, Term } from './path-syntax.ts';
 import { isDigit } from './scanner.ts';
 import { BACKSLASH, type JsonText, QUOTE } from './spans.ts';
@@ -26,6 +31,7 @@ export const PATH_BYTES_MAX: number = 16 * 1024;
 export const PATH_NESTING_MAX = 32;
 
 const apostrophe = 0x27;
+const dollar = 0x24;
 const comparators: readonly Comparator[] = ['==', '!=', '<=', '>=', '<', '>'];
 const words = ['true', 'false', 'null'];
 const nameBytes = Array.from(
@@ -34,70 +40,104 @@ const nameBytes = Array.from(
 );
 const wildcard: Step = { kind: 'wildcard' };
 const descent: Step = { kind: 'descent' };
+const unitsPerByte = 64;
 
-/** @throws JsonError with the position of the fault, in bytes from 1 */
-export function parsePath(bytes: Uint8Array): JsonPath {
+export function isLegacyPath(bytes: Uint8Array): boolean {
+  return !(
+    isTextAt(bytes, 0, '$.') ||
+    isTextAt(bytes, 0, '$[') ||
+    (bytes.length === 1 && bytes[0] === dollar)
+  );
+}
+
+/**
+ * A parsed path takes up to 200 times the memory of its text, so a command must hold only one at a time.
+ * @param budget the path must be used with this one
+ * @throws JsonError with the position of the fault, in bytes from 1
+ */
+export function parsePath(bytes: Uint8Array, budget: WorkBudget): JsonPath {
   if (bytes.length > PATH_BYTES_MAX)
     throw new JsonError(
       `invalid JSON path: it has ${bytes.length} bytes, and the limit is ${PATH_BYTES_MAX}`,
     );
-  return new Parser(bytes).path();
+  budget.allowFor(bytes);
+  budget.spend(bytes.length * unitsPerByte);
+  return new Parser(bytes, budget).path();
 }
 
 class ParsedPath implements JsonPath {
   readonly isLegacy: boolean;
   readonly isRoot: boolean;
   readonly #steps: readonly Step[];
+  /** A filter refers to `$`. */
+  readonly #needsRoot: boolean;
 
-  constructor(steps: readonly Step[], isLegacy: boolean) {
+  constructor(steps: readonly Step[], isLegacy: boolean, needsRoot = false) {
     this.isLegacy = isLegacy;
     this.isRoot = steps.length === 0;
     this.#steps = steps;
+    this.#needsRoot = needsRoot;
   }
 
   get isDefinite(): boolean {
-    return this.#steps.every(
-      (step) => onlyName(step) !== undefined || (step.kind === 'indexes' && step.indexes.length === 1),
-    );
+    return this.#steps.every((step) => onlyKey(step) !== undefined);
   }
 
   get creates(): JsonPath['creates'] {
-    const name = onlyName(this.#steps.at(-1));
-    return name && { parent: new ParsedPath(this.#steps.slice(0, -1), this.isLegacy), name };
+    const name = onlyKey(this.#steps.at(-1));
+    if (typeof name !== 'object') return undefined;
+    return { parent: new ParsedPath(this.#steps.slice(0, -1), this.isLegacy, this.#needsRoot), name };
   }
 
-  select(text: JsonText, budget: PathBudget): Match[] {
-    return selected(this.#steps, text, budget);
+  select(document: Outline, budget: WorkBudget): Steps<Match[]> {
+    return selected(this.#steps, document, budget);
+  }
+
+  enter(document: Draft, budget: WorkBudget): ReturnType<JsonPath['enter']> {
+    let scope: Draft | undefined = document;
+    let at = 0;
+    for (
+      let key = onlyKey(this.#steps[0]);
+      key !== undefined && !this.#needsRoot;
+      key = onlyKey(this.#steps[++at])
+    ) {
+      const isIndex: boolean = typeof key === 'number' && scope.type === 'array';
+      scope = scope.child(isIndex ? fromStart(key as number, scope.length(budget)) : key, budget);
+      if (scope === undefined) return undefined;
+    }
+    return { scope, rest: at === 0 ? this : new ParsedPath(this.#steps.slice(at), this.isLegacy) };
   }
 }
 
-function onlyName(step: Step | undefined): JsonText | undefined {
-  return step?.kind === 'names' && step.names.length === 1 ? step.names[0] : undefined;
+/** Returns the name or the index of a step that has only one. */
+function onlyKey(step: Step | undefined): JsonText | number | undefined {
+  const keys = step?.kind === 'names' ? step.names : step?.kind === 'indexes' ? step.indexes : undefined;
+  return keys?.length === 1 ? keys[0] : undefined;
 }
 
 class Parser {
   readonly #bytes: Uint8Array;
+  readonly #budget: WorkBudget;
+  #patterns: CompiledPatterns | undefined = undefined;
   #at = 0;
   #nesting = 0;
+  #needsRoot = false;
 
-  constructor(bytes: Uint8Array) {
+  constructor(bytes: Uint8Array, budget: WorkBudget) {
     this.#bytes = bytes;
+    this.#budget = budget;
   }
 
   path(): JsonPath {
     const bytes = this.#bytes;
     if (bytes.length === 1 && this.#sees('.')) return new ParsedPath([], true);
-    const isLegacy = !(
-      isTextAt(bytes, 0, '$.') ||
-      isTextAt(bytes, 0, '$[') ||
-      (bytes.length === 1 && this.#sees('$'))
-    );
+    const isLegacy = isLegacyPath(bytes);
     this.#at = isLegacy ? 0 : 1;
     const steps = this.#steps();
     if (isLegacy && steps.length === 0) this.#fail('expected `$`, `.`, `[` or a name');
     if (this.#peek() !== undefined)
       this.#fail('expected `.` or `[`; write a name with other characters as ["name"]');
-    return new ParsedPath(steps, isLegacy);
+    return new ParsedPath(steps, isLegacy, this.#needsRoot);
   }
 
   #fail(fault: string, at = this.#at): never {
@@ -256,7 +296,8 @@ class Parser {
     }
     const left = this.#term();
     if (this.#take('=~')) {
-      const matcher = new PatternMatcher(this.#seesString() ? this.#at + 1 : undefined);
+      this.#patterns ??= new Map();
+      const matcher = new PatternMatcher(this.#seesString() ? this.#at + 1 : undefined, this.#patterns);
       return { kind: 'match', left, right: this.#term(), matcher };
     }
     const comparator = comparators.find((each) => this.#take(each));
@@ -266,6 +307,7 @@ class Parser {
 
   #term(): Term {
     if (this.#take('@')) return { kind: 'current', steps: this.#steps() };
+    this.#needsRoot ||= this.#sees('$');
     if (this.#take('$')) return { kind: 'root', steps: this.#steps() };
     if (this.#seesString()) return { kind: 'literal', text: this.#string() };
     const word = words.find((each) => this.#take(each));
@@ -278,7 +320,7 @@ class Parser {
       this.#fail('expected `@`, `$`, a string, a number, true, false or null');
     while (this.#at < bytes.length && /[-+.\de]/i.test(byteString(bytes, this.#at, this.#at + 1))) this.#at++;
     try {
-      return canonicalJson(bytes.subarray(start, this.#at));
+      return runToEnd(canonicalJson(bytes.subarray(start, this.#at), this.#budget));
     } catch {
       return this.#fail('invalid number', start);
     }

@@ -1,12 +1,12 @@
 /**
- * The regular expressions of `=~`. RE2 matches in time proportional to the text times the compiled program. Neither a compilation nor a
- * match can be interrupted, so the worst case of each is charged to the budget before it begins.
+ * The regular expressions of `=~`. RE2 takes a constant time for each character whose transition is in its cache of states, and
+ * otherwise a time proportional to the compiled program. A match cannot pause, so each of these costs is charged before it arises.
  */
 
 import { RE2JSSyntaxException, RE2Set } from 're2js';
-import { equalBytes } from '../base/bytes.ts';
-import { JsonError } from './canonical.ts';
-import { type PathBudget, spend } from './path.ts';
+import { type ByteString, byteString } from '../base/bytes.ts';
+import type { WorkBudget } from './budget.ts';
+import { JsonError } from './error.ts';
 import { type JsonText, QUOTE, rootOf, stringAt } from './spans.ts';
 
 export const PATTERN_BYTES_MAX = 512;
@@ -14,48 +14,55 @@ export const PATTERN_BYTES_MAX = 512;
 const repetitionsMax = 1000;
 /** Beyond this, RE2 matches without its cache of states. */
 const cacheBytesMax = 256 * 1024;
+/** The most patterns that a path keeps compiled. Any further ones are compiled again and again. */
+const compiledMax = 32;
 const cost = {
   compilation: 50_000,
   instruction: 400,
   unicodeClass: 500_000,
   foldedCharacter: 5000,
   foldedRange: 10_000_000,
-  match: 400,
+  match: 200,
+  character: 4,
   step: 16,
+  transition: 400,
 };
 
-/** Serves one `=~` of a path, and keeps its latest pattern compiled. */
+/** The compiled patterns of one path, by their text. An invalid one from the document is undefined. */
+export type CompiledPatterns = Map<ByteString, RE2Set | undefined>;
+
+/** Serves one `=~` of a path. */
 export class PatternMatcher {
   readonly #position: number | undefined;
-  #latest: { readonly pattern: JsonText; readonly compiled: RE2Set | undefined } | undefined;
+  readonly #compiled: CompiledPatterns;
 
   /** @param position of the pattern in the path; undefined if the pattern comes from the document, where an invalid one matches nothing */
-  constructor(position: number | undefined) {
+  constructor(position: number | undefined, compiled: CompiledPatterns) {
     this.#position = position;
+    this.#compiled = compiled;
   }
 
   /** Returns true if both values are strings, and the pattern matches a part of the subject. @throws JsonError */
-  test(pattern: JsonText, subject: JsonText, budget: PathBudget): boolean {
-    spend(budget, cost.match + pattern.length + subject.length);
+  test(pattern: JsonText, subject: JsonText, budget: WorkBudget): boolean {
+    budget.spend(cost.match);
     if (pattern[0] !== QUOTE || subject[0] !== QUOTE) return false;
-    if (this.#latest === undefined || !equalBytes(this.#latest.pattern, pattern))
-      this.#latest = { pattern, compiled: this.#compile(pattern, budget) };
-    const { compiled } = this.#latest;
-    if (compiled === undefined) return false;
-    const string = stringAt(subject, rootOf(subject));
-    spend(budget, (string.length + 1) * compiled.prog.numInst() * cost.step);
-    return compiled.match(string).length > 0;
+    if (pattern.length - 2 > PATTERN_BYTES_MAX) this.#fail(`it has more than ${PATTERN_BYTES_MAX} bytes`);
+    budget.spend(pattern.length + subject.length * cost.character);
+    const [known, key] = [this.#compiled, byteString(pattern)];
+    if (known.size >= compiledMax && !known.has(key)) known.delete(known.keys().next().value!);
+    const compiled = known.getOrInsertComputed(key, () => this.#compile(pattern, budget));
+    return compiled !== undefined && compiled.match(stringAt(subject, rootOf(subject))).length > 0;
   }
 
   /** Uses a set of one pattern, because `RE2JS.compile` also builds a one-pass matcher, which takes seconds for some short patterns. */
-  #compile(pattern: JsonText, budget: PathBudget): RE2Set | undefined {
-    if (pattern.length - 2 > PATTERN_BYTES_MAX) this.#fail(`it has more than ${PATTERN_BYTES_MAX} bytes`);
+  #compile(pattern: JsonText, budget: WorkBudget): RE2Set | undefined {
     const source = stringAt(pattern, rootOf(pattern));
-    spend(budget, compilationCost(source));
+    budget.spend(compilationCost(source));
     try {
       const compiled = new RE2Set(RE2Set.UNANCHORED, 0, cacheBytesMax);
       compiled.add(source);
       compiled.compile();
+      chargeMisses(compiled, budget);
       return compiled;
     } catch (error) {
       if (!(error instanceof RE2JSSyntaxException)) throw error;
@@ -68,6 +75,22 @@ export class PatternMatcher {
       this.#position === undefined ? 'in the document' : `at position ${this.#position} of the JSON path`;
     throw new JsonError(`invalid regular expression ${place}: ${fault}`);
   }
+}
+
+/** Charges for each transition that is not in the cache, and for the worst case of a match that gives the cache up. */
+function chargeMisses({ dfa, prog }: RE2Set, budget: WorkBudget): void {
+  const [stepOrReset, matchSet] = [dfa.stepOrReset.bind(dfa), dfa.matchSet.bind(dfa)];
+  const stepUnits = prog.numInst() * cost.step;
+  dfa.stepOrReset = (state, runeClass, rune, ...rest) => {
+    // Each match ends with this call, which is a miss only the first time in a state.
+    if (rune >= 0 || !state.next?.[runeClass]) budget.spend(cost.transition + 4 * stepUnits);
+    return stepOrReset(state, runeClass, rune, ...rest);
+  };
+  dfa.matchSet = (input, ...rest) => {
+    const matches = matchSet(input, ...rest);
+    if (matches === null) budget.spend((input.endPos() + 1) * stepUnits);
+    return matches;
+  };
 }
 
 /**

@@ -1,28 +1,32 @@
 /**
  * Runs the steps of a path on a document. A step by name or index does not look for the end of the value that it enters, so a definite
- * path scans the text only once, up to the end of its match. All work is charged to the budget, at the latest after one scan of the text.
+ * path scans the text only up to the end of its match.
  */
 
-import { JsonError } from './canonical.ts';
-import { type Match, type PathBudget, spend } from './path.ts';
+import { isSteps, type Steps, type Stepwise } from '../base/steps.ts';
+import type { WorkBudget } from './budget.ts';
+import { JsonError } from './error.ts';
+import type { Outline } from './outline.ts';
+import type { Match } from './path.ts';
 import { holds } from './path-comparison.ts';
 import type { Condition, Step, Term } from './path-syntax.ts';
 import {
-  endOfValue,
+  CLOSE_ARRAY,
+  CLOSE_OBJECT,
+  endOfString,
+  isContainer,
   type JsonText,
-  nextChild,
   OPEN_ARRAY,
-  seekElement,
-  seekMember,
+  QUOTE,
   textAt,
 } from './spans.ts';
 
 /** The most values that a path, or any of its steps, may select. */
 export const MATCHES_MAX = 250_000;
-const cost = { value: 32, condition: 32, term: 32 };
+/** The steps of a path and the paths in its filters together hold at most this many times as many. */
+const listsMax = 3;
+const cost = { value: 32, condition: 64, term: 64 };
 const endUnknown = -1;
-
-type PairTest = (a: JsonText, b: JsonText) => boolean;
 
 /** A match whose end may not be known yet. */
 interface Place extends Match {
@@ -30,181 +34,213 @@ interface Place extends Match {
 }
 
 /** @throws JsonError if the budget or the limit on matches is exceeded */
-export function selected(steps: readonly Step[], text: JsonText, budget: PathBudget): Match[] {
-  const selection = new Selection(text, budget);
-  const matches = selection.follow(steps, selection.root);
-  for (const match of matches) selection.complete(match);
+export function* selected(steps: readonly Step[], document: Outline, budget: WorkBudget): Steps<Match[]> {
+  const selection = new Selection(document, budget);
+  const matches = yield* selection.follow(steps, selection.root);
+  for (let at = 0; at < matches.length; at++) {
+    if (at > 0 && budget.isPauseDue()) yield;
+    selection.complete(matches[at]!);
+  }
   return matches;
+}
+
+/** As in Redis, a negative index before the first element selects the first element. */
+export function fromStart(index: number, length: number): number {
+  return index < 0 ? Math.max(0, length + index) : Math.min(index, length);
 }
 
 class Selection {
   readonly root: Place;
-  readonly #text: JsonText;
-  readonly #budget: PathBudget;
+  readonly #document: Outline;
+  readonly #budget: WorkBudget;
   /** A `$` path in a filter has the same values for each candidate. */
   #rootValues: Map<Term, Place[]> | undefined;
+  /** The number of places in all lists that are in use. */
+  #heldCount = 0;
 
-  constructor(text: JsonText, budget: PathBudget) {
-    this.root = { nameStart: 0, start: 0, end: text.length, depth: 0 };
-    this.#text = text;
+  constructor(document: Outline, budget: WorkBudget) {
+    this.root = { nameStart: 0, start: 0, end: document.text.length, depth: 0 };
+    this.#document = document;
     this.#budget = budget;
   }
 
-  follow(steps: readonly Step[], origin: Place): Place[] {
-    let places = [origin];
-    for (const step of steps) {
+  /** The caller must `#release` the result, unless it keeps that. */
+  *follow(steps: readonly Step[], origin: Place): Steps<Place[]> {
+    let places: Place[] = [];
+    this.#add(places, origin);
+    for (let at = 0; at < steps.length && places.length > 0; at++) {
+      const isDescent = steps[at]!.kind === 'descent';
+      const step = steps[isDescent ? ++at : at]!;
       const next: Place[] = [];
-      for (const place of places) this.#step(step, place, next);
-      if (next.length === 0) return next;
+      for (let index = 0; index < places.length; index++) {
+        if (index > 0 && this.#budget.isPauseDue()) yield;
+        const place = places[index]!;
+        const work = isDescent ? this.#descend(step, place, next) : this.#step(step, place, next);
+        if (work !== undefined) yield* work;
+      }
+      this.#release(places);
       places = next;
     }
     return places;
   }
 
-  /** Charges for the bytes also if the end is known, because the caller is going to read them. */
   complete(place: Place): void {
-    if (place.end === endUnknown) place.end = endOfValue(this.#text, place.start);
-    spend(this.#budget, place.end - place.start);
+    if (place.end === endUnknown) place.end = this.#document.endOf(place.start, this.#budget);
   }
 
-  #step(step: Step, place: Place, out: Place[]): void {
-    spend(this.#budget, cost.value);
+  #add(places: Place[], place: Place): void {
+    this.#budget.spend(cost.value);
+    if (places.push(place) <= MATCHES_MAX && ++this.#heldCount <= listsMax * MATCHES_MAX) return;
+    throw new JsonError(
+      `the JSON path selects more than ${MATCHES_MAX} values; nothing was changed; use a more specific path`,
+    );
+  }
+
+  #release({ length }: readonly Place[]): void {
+    this.#heldCount -= length;
+  }
+
+  /** Returns the work that remains, if it may be long. */
+  #step(step: Step, place: Place, out: Place[]): Steps<void> | undefined {
+    this.#budget.spend(cost.value);
     switch (step.kind) {
       case 'names':
-        for (const name of step.names)
-          this.#enter(place, seekMember(this.#text, place.start, name), name.length + 1, out);
-        break;
+        for (const name of step.names) this.#enter(place, name, out);
+        return undefined;
       case 'indexes':
-        this.#indexes(step.indexes, place, out);
-        break;
+        for (const index of step.indexes) this.#enter(place, index, out);
+        return undefined;
       case 'slice':
         this.#slice(step, place, out);
-        break;
-      case 'wildcard':
-        for (let child = this.#next(place); child !== undefined; child = this.#next(place, child))
-          add(out, child);
-        break;
-      case 'descent':
-        this.#descend(place, out);
-        break;
-      case 'filter':
-        this.#filter(step.condition, place, out);
+        return undefined;
+      default:
+        return this.#filter(step.kind === 'filter' ? step.condition : undefined, place, out);
     }
   }
 
-  /** @param sought the result of `seekMember` or `seekElement` @param nameBytes with the colon */
-  #enter(parent: Place, sought: number, nameBytes: number, out: Place[]): void {
-    spend(this.#budget, cost.value + nameBytes + (sought < 0 ? ~sought : sought) - parent.start);
-    if (sought >= 0)
-      add(out, { nameStart: sought, start: sought + nameBytes, end: endUnknown, depth: parent.depth + 1 });
+  #enter(parent: Place, key: JsonText | number, out: Place[]): void {
+    const [document, budget] = [this.#document, this.#budget];
+    budget.spend(cost.value);
+    const isFromEnd = typeof key === 'number' && key < 0;
+    const at = document.find(parent.start, isFromEnd ? fromStart(key, this.#lengthOf(parent)) : key, budget);
+    if (at >= 0) this.#add(out, this.#childAt(parent, at));
   }
 
-  #next(parent: Place, previous?: Place): Place | undefined {
-    const child = nextChild(this.#text, parent, previous);
-    if (child === undefined) return undefined;
-    const { nameStart, start, end } = child;
-    spend(this.#budget, cost.value + end - nameStart);
-    return { nameStart, start, end, depth: parent.depth + 1 };
+  /** Returns 0 for anything but an array. */
+  #lengthOf({ start }: Place): number {
+    const document = this.#document;
+    return document.text[start] === OPEN_ARRAY ? document.childrenOf(start, this.#budget).count : 0;
   }
 
-  /** Returns the starts of an array's first elements. */
-  #elementStarts(array: Place, countMax: number): number[] {
-    const starts: number[] = [];
-    for (let child = this.#next(array); child !== undefined; child = this.#next(array, child))
-      if (starts.push(child.start) >= countMax) break;
-    return starts;
-  }
-
-  /** As in Redis, a negative index before the first element selects the first element. */
-  #indexes(indexes: readonly number[], place: Place, out: Place[]): void {
-    if (this.#text[place.start] !== OPEN_ARRAY) return;
-    if (indexes.length === 1 && indexes[0]! >= 0) {
-      this.#enter(place, seekElement(this.#text, place.start, indexes[0]!), 0, out);
-      return;
-    }
-    spend(this.#budget, indexes.length * cost.value);
-    const needed = indexes.reduce((most, index) => Math.max(most, index < 0 ? Infinity : index + 1), 0);
-    const starts = this.#elementStarts(place, needed);
-    for (const index of indexes) {
-      const start = starts[fromStart(index, starts.length)];
-      if (start !== undefined) add(out, elementAt(start, place));
-    }
+  #childAt(parent: Place, nameStart: number): Place {
+    const start = this.#document.valueAt(parent.start, nameStart, this.#budget);
+    return { nameStart, start, end: endUnknown, depth: parent.depth + 1 };
   }
 
   #slice({ from, to, stride }: Step & { kind: 'slice' }, place: Place, out: Place[]): void {
-    if (this.#text[place.start] !== OPEN_ARRAY) return;
-    const starts = this.#elementStarts(place, from < 0 || to < 0 ? Infinity : to);
-    const end = fromStart(to, starts.length);
-    for (let at = fromStart(from, starts.length); at < end; at += stride)
-      add(out, elementAt(starts[at]!, place));
+    if (this.#document.text[place.start] !== OPEN_ARRAY) return;
+    const elements = this.#document.childrenOf(place.start, this.#budget);
+    const end = fromStart(to, elements.count);
+    for (let at = fromStart(from, elements.count); at < end; at += stride)
+      this.#add(out, this.#childAt(place, elements.startOf(at)));
   }
 
-  #descend(place: Place, out: Place[]): void {
-    add(out, place);
-    for (let child = this.#next(place); child !== undefined; child = this.#next(place, child))
-      this.#descend(child, out);
-  }
-
-  #filter(condition: Condition, place: Place, out: Place[]): void {
-    for (let child = this.#next(place); child !== undefined; child = this.#next(place, child))
-      if (this.#test(condition, child)) add(out, child);
-  }
-
-  #test(condition: Condition, current: Place): boolean {
-    spend(this.#budget, cost.condition);
-    switch (condition.kind) {
-      case 'or':
-        return condition.parts.some((part) => this.#test(part, current));
-      case 'and':
-        return condition.parts.every((part) => this.#test(part, current));
-      case 'exists':
-        return condition.term.kind === 'literal' || this.#placesOf(condition.term, current).length > 0;
-      case 'compare': {
-        const { comparator } = condition;
-        const isNegated = comparator === '!=';
-        const test: PairTest = (a, b) => holds(a, isNegated ? '==' : comparator, b, this.#budget);
-        return this.#somePair(condition.left, condition.right, current, test) !== isNegated;
+  /** Applies a step to a value, and to all arrays and objects within it, in the order of the text. It selects nothing from a scalar. */
+  *#descend(step: Step, origin: Place, out: Place[]): Steps<void> {
+    const { text } = this.#document;
+    if (!isContainer(text[origin.start])) return;
+    let [at, depth, chargedUpTo] = [origin.start, origin.depth, origin.start];
+    do {
+      at = nextBracket(text, at);
+      this.#budget.spend(at - chargedUpTo);
+      chargedUpTo = at;
+      if (!isContainer(text[at++])) {
+        depth--;
+        continue;
       }
-      case 'match':
-        return this.#somePair(condition.right, condition.left, current, (pattern, subject) =>
-          condition.matcher.test(pattern, subject, this.#budget),
-        );
+      const work = this.#step(
+        step,
+        { nameStart: at - 1, start: at - 1, end: endUnknown, depth: depth++ },
+        out,
+      );
+      if (work !== undefined) yield* work;
+      if (this.#budget.isPauseDue()) yield;
+    } while (depth > origin.depth);
+  }
+
+  /** @param condition undefined for a wildcard */
+  *#filter(condition: Condition | undefined, place: Place, out: Place[]): Steps<void> {
+    const document = this.#document;
+    for (let at = document.nextChild(place.start); at >= 0;) {
+      const child = this.#childAt(place, at);
+      this.complete(child);
+      if (condition === undefined || (yield* this.#test(condition, child))) this.#add(out, child);
+      at = document.nextChild(place.start, child.end);
+      if (this.#budget.isPauseDue()) yield;
     }
   }
 
-  /** As in Redis, a comparison of paths holds if it holds for any of their values, and so never for a path without a match. */
-  #somePair(first: Term, second: Term, current: Place, test: PairTest): boolean {
-    const [firsts, seconds] = [this.#placesOf(first, current), this.#placesOf(second, current)];
-    if (seconds.length === 0) return false;
-    return firsts.some((a) => seconds.some((b) => test(this.#textOf(a), this.#textOf(b))));
+  *#test(condition: Condition, current: Place): Steps<boolean> {
+    const budget = this.#budget;
+    budget.spend(cost.condition);
+    if ('parts' in condition) {
+      const isOr = condition.kind === 'or';
+      for (const part of condition.parts) {
+        if ((yield* this.#test(part, current)) === isOr) return isOr;
+        if (budget.isPauseDue()) yield;
+      }
+      return !isOr;
+    }
+    const first = condition.kind === 'exists' ? condition.term : condition.left;
+    const firsts = this.#valuesOf(first, current);
+    const lefts = isSteps(firsts) ? yield* firsts : firsts;
+    let isTrue = lefts.length > 0;
+    if (condition.kind !== 'exists') {
+      const seconds = this.#valuesOf(condition.right, current);
+      const rights = isSteps(seconds) ? yield* seconds : seconds;
+      // As in Redis, a comparison of paths holds if it holds for any of their values, and so never for a path without a match.
+      isTrue = false;
+      for (let pair = 0; pair < lefts.length * rights.length && !isTrue; pair++) {
+        const left = this.#textOf(lefts[pair % lefts.length]!);
+        const right = this.#textOf(rights[Math.floor(pair / lefts.length)]!);
+        const result =
+          condition.kind === 'match'
+            ? condition.matcher.test(right, left, budget)
+            : holds(left, condition.comparator === '!=' ? '==' : condition.comparator, right, budget);
+        isTrue = isSteps(result) ? yield* result : result;
+        if (budget.isPauseDue()) yield;
+      }
+      if (condition.right.kind === 'current') this.#release(rights as Place[]);
+    }
+    if (first.kind === 'current') this.#release(lefts as Place[]);
+    return isTrue !== (condition.kind === 'compare' && condition.comparator === '!=');
   }
 
-  #placesOf(term: Term, current: Place): readonly (Place | JsonText)[] {
+  #valuesOf(term: Term, current: Place): Stepwise<readonly (Place | JsonText)[]> {
     if (term.kind === 'literal') return [term.text];
-    spend(this.#budget, cost.term);
+    this.#budget.spend(cost.term);
     if (term.kind === 'current') return this.follow(term.steps, current);
-    this.#rootValues ??= new Map();
-    return this.#rootValues.getOrInsertComputed(term, () => this.follow(term.steps, this.root));
+    return this.#rootValues?.get(term) ?? this.#followFromRoot(term);
+  }
+
+  *#followFromRoot(term: Term & { readonly steps: readonly Step[] }): Steps<Place[]> {
+    const places = yield* this.follow(term.steps, this.root);
+    this.#rootValues = (this.#rootValues ?? new Map()).set(term, places);
+    return places;
   }
 
   #textOf(value: Place | JsonText): JsonText {
     if (value instanceof Uint8Array) return value;
     this.complete(value);
-    return textAt(this.#text, value);
+    return textAt(this.#document.text, value);
   }
 }
 
-function elementAt(start: number, array: Place): Place {
-  return { nameStart: start, start, end: endUnknown, depth: array.depth + 1 };
-}
-
-function fromStart(index: number, length: number): number {
-  return index < 0 ? Math.max(0, length + index) : Math.min(index, length);
-}
-
-function add(places: Place[], place: Place): void {
-  if (places.push(place) <= MATCHES_MAX) return;
-  throw new JsonError(
-    `the JSON path selects more than ${MATCHES_MAX} values; nothing was changed; use a more specific path`,
-  );
+function nextBracket(text: JsonText, from: number): number {
+  let at = from;
+  for (let byte = text[at]; at < text.length; byte = text[at]) {
+    if (isContainer(byte) || byte === CLOSE_ARRAY || byte === CLOSE_OBJECT) break;
+    at = byte === QUOTE ? endOfString(text, at) : at + 1;
+  }
+  return at;
 }

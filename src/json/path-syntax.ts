@@ -9,7 +9,7 @@ export type Step =
   | { readonly kind: 'indexes'; readonly indexes: readonly number[] }
   | { readonly kind: 'slice'; readonly from: number; readonly to: number; readonly stride: number }
   | { readonly kind: 'wildcard' }
-  /** The `..` before another step: a value, and all arrays, objects and scalars within it. */
+  /** The `..` before another step: a value, and all values within it. */
   | { readonly kind: 'descent' }
   | { readonly kind: 'filter'; readonly condition: Condition };
 

@@ -1,50 +1,17 @@
 /** JSON Pointer (RFC 6901), and the selection of fields. */
 
-import { ByteWriter } from '../base/bytes.ts';
-import { DEPTH_MAX, JsonError, stringText } from './canonical.ts';
-import {
-  type Child,
-  CLOSE_ARRAY,
-  CLOSE_OBJECT,
-  COMMA,
-  childrenOf,
-  type JsonText,
-  memberOf,
-  nameSpanOf,
-  OPEN_ARRAY,
-  OPEN_OBJECT,
-  rootOf,
-  type Span,
-  stringAt,
-} from './spans.ts';
+import { type ByteString, ByteWriter, byteString } from '../base/bytes.ts';
+import type { Steps } from '../base/steps.ts';
+import type { WorkBudget } from './budget.ts';
+import { DEPTH_MAX, stringText } from './canonical.ts';
+import { JsonError } from './error.ts';
+import type { Outline } from './outline.ts';
+import { COMMA, isContainer, type JsonText, OPEN_ARRAY, type Span, textAt } from './spans.ts';
 
 /** The unescaped member names and array indexes that lead to a value. It is empty for the whole document. */
 export type Pointer = readonly string[];
 
-const scannedBytesMax = 64 * 1024 * 1024;
-/** Visiting a child costs as much as scanning this many bytes. */
-const childCostBytes = 64;
-
-/** Bounds the work of one request. Each level of a pointer, and each change, passes over the enclosing value once. */
-export class ScanBudget {
-  #bytesLeft = scannedBytesMax;
-
-  /** @throws JsonError */
-  charge(bytes: number): void {
-    this.#bytesLeft -= bytes;
-    if (this.#bytesLeft >= 0) return;
-    throw new JsonError(
-      `the request would scan more than ${scannedBytesMax} bytes of JSON: send fewer operations at a time, or spread the value over several keys`,
-    );
-  }
-
-  *childrenOf(text: JsonText, parent: Span): Generator<Child, void, void> {
-    for (const child of childrenOf(text, parent)) {
-      this.charge(childCostBytes + child.end - child.nameStart);
-      yield child;
-    }
-  }
-}
+const childUnits = 96;
 
 /** Quotes a caller's text for an error message. */
 export function quoted(text: string): string {
@@ -70,69 +37,79 @@ export function formatPointer(pointer: Pointer): string {
   return pointer.map((token) => `/${token.replaceAll('~', '~0').replaceAll('/', '~1')}`).join('');
 }
 
-/** Returns undefined unless the token is a decimal number without leading zeros. */
-export function indexOf(token: string): number | undefined {
+/** Returns a token as a canonical JSON string, or else as an index, which is a decimal number without leading zeros. */
+export function keyOf(token: string, isIndex: boolean): JsonText | number | undefined {
+  if (!isIndex) return stringText(token);
   return /^(0|[1-9]\d*)$/.test(token) ? Number(token) : undefined;
 }
 
-export function childAt(text: JsonText, parent: Span, token: string, budget: ScanBudget): Child | undefined {
-  if (text[parent.start] === OPEN_ARRAY) {
-    const index = indexOf(token);
-    return index === undefined ? undefined : budget.childrenOf(text, parent).find((_, at) => at === index);
-  }
-  budget.charge(parent.end - parent.start);
-  return memberOf(text, parent, stringText(token));
-}
-
 /** Returns undefined if there is no such value. */
-export function spanAt(text: JsonText, pointer: Pointer, budget: ScanBudget): Span | undefined {
-  let span: Span | undefined = rootOf(text);
-  for (const token of pointer) span &&= childAt(text, span, token, budget);
-  return span;
+export function spanAt(document: Outline, pointer: Pointer, budget: WorkBudget): Span | undefined {
+  let start = 0;
+  for (const token of pointer) {
+    const key = keyOf(token, document.text[start] === OPEN_ARRAY);
+    const at = key === undefined ? -1 : document.find(start, key, budget);
+    if (at < 0) return undefined;
+    start = document.valueAt(start, at, budget);
+  }
+  return { start, end: document.endOf(start, budget) };
 }
 
 /**
  * Returns a value with only some of its members, in their order. A field below an array applies to each element. A missing
  * member is omitted, and a scalar is returned whole.
  */
-export function withFields(
-  text: JsonText,
+export function* withFields(
+  document: Outline,
   root: Span,
   fields: readonly Pointer[],
-  budget: ScanBudget,
-): JsonText {
+  budget: WorkBudget,
+): Steps<JsonText> {
   const out = new ByteWriter(64);
-  const write = (span: Span, { isWhole, members }: FieldTree): void => {
-    const opening = text[span.start];
-    if (isWhole || (opening !== OPEN_OBJECT && opening !== OPEN_ARRAY)) {
-      out.raw(text.subarray(span.start, span.end));
-      return;
-    }
-    out.u8(opening);
-    const first = out.length;
-    for (const child of budget.childrenOf(text, span)) {
-      const tree =
-        opening === OPEN_ARRAY ? { isWhole, members } : members.get(stringAt(text, nameSpanOf(child)));
-      if (tree === undefined) continue;
-      if (out.length > first) out.u8(COMMA);
-      out.raw(text.subarray(child.nameStart, child.start));
-      write(child, tree);
-    }
-    out.u8(opening === OPEN_ARRAY ? CLOSE_ARRAY : CLOSE_OBJECT);
-  };
-  write(root, treeOf(fields));
+  yield* writeFields(out, document, root, treeOf(fields), budget);
   return out.view();
+}
+
+function* writeFields(
+  out: ByteWriter,
+  document: Outline,
+  value: Span,
+  tree: FieldTree,
+  budget: WorkBudget,
+): Steps<void> {
+  const { text } = document;
+  const parent = value.start;
+  const opening = text[parent]!;
+  if (tree.isWhole || !isContainer(opening)) return out.raw(textAt(text, value));
+  out.u8(opening);
+  const first = out.length;
+  for (let at = document.nextChild(parent); at >= 0;) {
+    const start = document.valueAt(parent, at, budget);
+    const end = document.endOf(start, budget);
+    const inner = opening === OPEN_ARRAY ? tree : tree.members.get(byteString(text, at, start - 1));
+    if (inner !== undefined) {
+      if (out.length > first) out.u8(COMMA);
+      out.raw(text.subarray(at, start));
+      yield* writeFields(out, document, { start, end }, inner, budget);
+    }
+    at = document.nextChild(parent, end);
+    budget.spend(childUnits);
+    if (budget.isPauseDue()) yield;
+  }
+  out.u8(text[value.end - 1]!);
 }
 
 interface FieldTree {
   isWhole: boolean;
-  readonly members: Map<string, FieldTree>;
+  /** By their names as canonical JSON strings. */
+  readonly members: Map<ByteString, FieldTree>;
 }
 
 function treeOf(fields: readonly Pointer[]): FieldTree {
   const newTree = (): FieldTree => ({ isWhole: false, members: new Map() });
+  const memberOf = ({ members }: FieldTree, name: string): FieldTree =>
+    members.getOrInsertComputed(byteString(stringText(name)), newTree);
   const root = newTree();
-  for (const field of fields)
-    field.reduce((tree, name) => tree.members.getOrInsertComputed(name, newTree), root).isWhole = true;
+  for (const field of fields) field.reduce(memberOf, root).isWhole = true;
   return root;
 }

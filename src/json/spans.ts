@@ -1,6 +1,6 @@
 /**
  * Reads a document in place. A document is stored as *canonical* JSON text (`canonical.ts`), and a value in it is a span of bytes. Nothing
- * builds a tree, so reading or changing one field costs a scan up to that field, and numbers and the order of members stay as they are.
+ * builds a tree of all values, so reading one field costs a scan up to that field, and numbers and the order of members stay as they are.
  */
 
 import { byteString, utf8Text } from '../base/bytes.ts';
@@ -31,6 +31,11 @@ export const BACKSLASH = 0x5c;
 export const CLOSE_ARRAY = 0x5d;
 export const OPEN_OBJECT = 0x7b;
 export const CLOSE_OBJECT = 0x7d;
+
+/** Returns true if a value with this first byte is an array or an object. */
+export function isContainer(byte: number | undefined): boolean {
+  return byte === OPEN_ARRAY || byte === OPEN_OBJECT;
+}
 
 export function rootOf(text: JsonText): Span {
   return { start: 0, end: text.length };
@@ -86,70 +91,27 @@ export function endOfValue(text: JsonText, start: number): number {
   return at;
 }
 
-/** Returns the child of an array or object that follows `previous`, or else its first one. A scalar has none. */
-export function nextChild(text: JsonText, parent: Pick<Span, 'start'>, previous?: Span): Child | undefined {
-  if (previous === undefined ? !hasChildren(text, parent.start) : text[previous.end] !== COMMA)
-    return undefined;
-  const nameStart = (previous?.end ?? parent.start) + 1;
-  const start = text[parent.start] === OPEN_OBJECT ? endOfString(text, nameStart) + 1 : nameStart;
-  return { nameStart, start, end: endOfValue(text, start) };
-}
-
 /** Returns true if the value that begins at `start` is an array or object that is not empty. */
 export function hasChildren(text: JsonText, start: number): boolean {
   if (text[start] === OPEN_ARRAY) return text[start + 1] !== CLOSE_ARRAY;
   return text[start] === OPEN_OBJECT && text[start + 1] !== CLOSE_OBJECT;
 }
 
+/** Scans each child. A request that goes on into the children needs an `Outline`, or it would scan them again at each level. */
 export function* childrenOf(text: JsonText, parent: Span): Generator<Child, void, void> {
-  for (let child = nextChild(text, parent); child !== undefined; child = nextChild(text, parent, child))
-    yield child;
+  if (!hasChildren(text, parent.start)) return;
+  let end = parent.start;
+  do {
+    const nameStart = end + 1;
+    const start = text[parent.start] === OPEN_OBJECT ? endOfString(text, nameStart) + 1 : nameStart;
+    end = endOfValue(text, start);
+    yield { nameStart, start, end };
+  } while (text[end] === COMMA);
 }
 
 /** Returns a member's name as a JSON string, with its quotes. */
 export function nameSpanOf({ nameStart, start }: Child): Span {
   return { start: nameStart, end: start - 1 };
-}
-
-/**
- * Returns undefined also if the parent is no object.
- * @param name as a canonical JSON string (`stringText`), so that equal names have equal bytes
- */
-export function memberOf(text: JsonText, parent: Span, name: JsonText): Child | undefined {
-  const nameStart = seekMember(text, parent.start, name);
-  if (nameStart < 0) return undefined;
-  const start = nameStart + name.length + 1;
-  return { nameStart, start, end: endOfValue(text, start) };
-}
-
-/**
- * Returns the `nameStart` of a member of the value at `start`, without reading the member's value. If there is no such member, returns the
- * complement (`~`) of the position at which the search ended.
- */
-export function seekMember(text: JsonText, start: number, name: JsonText): number {
-  if (text[start] !== OPEN_OBJECT || !hasChildren(text, start)) return ~start;
-  let at = start;
-  do {
-    if (isAt(text, at + 1, name)) return at + 1;
-    at = endOfValue(text, endOfString(text, at + 1) + 1);
-  } while (text[at] === COMMA);
-  return ~at;
-}
-
-/** Like `seekMember`, for an element of an array. */
-export function seekElement(text: JsonText, start: number, index: number): number {
-  if (text[start] !== OPEN_ARRAY || !hasChildren(text, start)) return ~start;
-  let at = start;
-  for (let skipped = 0; skipped < index; skipped++) {
-    at = endOfValue(text, at + 1);
-    if (text[at] !== COMMA) return ~at;
-  }
-  return at + 1;
-}
-
-function isAt(text: JsonText, start: number, part: JsonText): boolean {
-  for (let at = 1; at < part.length; at++) if (text[start + at] !== part[at]) return false;
-  return true;
 }
 
 export function stringAt(text: JsonText, span: Span): string {

@@ -12,7 +12,10 @@
  * Both modules load version 3. The other versions are *binary*: 0 is that of RedisJSON 1, and Redis 8.8 and later write 4 and above.
  */
 
-import { canonicalJson, JsonError } from '../json/canonical.ts';
+import { runToEnd } from '../base/steps.ts';
+import { WorkBudget } from '../json/budget.ts';
+import { canonicalJson } from '../json/canonical.ts';
+import { JsonError } from '../json/error.ts';
 import { depthOf, type JsonText } from '../json/spans.ts';
 import { checkSize } from '../json/splices.ts';
 import { OPCODE, TYPE } from './codes.ts';
@@ -92,7 +95,7 @@ export function readDocumentText(reader: RdbReader): Uint8Array {
 export function storedText(input: Uint8Array): JsonText {
   // The first check bounds the work. A number may be longer in its canonical form.
   failingAs(DocumentTooLarge, () => checkSize(input.length));
-  const text = failingAs(DocumentError, () => canonicalJson(input));
+  const text = failingAs(DocumentError, () => runToEnd(canonicalJson(input, new WorkBudget())));
   failingAs(DocumentTooLarge, () => checkSize(text.length));
   return text;
 }

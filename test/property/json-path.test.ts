@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from 'fast-check';
 import { query } from 'json-p3';
-import { JsonError } from '../../src/json/canonical.ts';
+import { JsonError } from '../../src/json/error.ts';
 import { json, matchesOf, selection } from '../support/json-text.ts';
 import { names, scalars, trees } from '../support/json-trees.ts';
 

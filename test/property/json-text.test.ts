@@ -1,14 +1,16 @@
-/** Canonical JSON text against `JSON.parse`, and splices and merge patches against the same changes of a tree. */
+/** Canonical JSON text against `JSON.parse`, and drafts and merge patches against the same changes of a tree. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from 'fast-check';
 import { utf8Bytes, utf8Text } from '../../src/base/bytes.ts';
-import { JsonError, numberText, stringText } from '../../src/json/canonical.ts';
-import { mergePatched } from '../../src/json/merge-patch.ts';
-import { type Child, childrenOf, type JsonText, rootOf, type Span } from '../../src/json/spans.ts';
-import { addition, insertion, removal, replacement, type Splice, spliced } from '../../src/json/splices.ts';
-import { json } from '../support/json-text.ts';
+import { Prng } from '../../src/base/prng.ts';
+import { WorkBudget } from '../../src/json/budget.ts';
+import { numberText, stringText } from '../../src/json/canonical.ts';
+import { Draft } from '../../src/json/draft.ts';
+import { JsonError } from '../../src/json/error.ts';
+import type { JsonText } from '../../src/json/spans.ts';
+import { json, merged as mergedText } from '../support/json-text.ts';
 import { isObject, type Tree, trees } from '../support/json-trees.ts';
 
 const runs = { numRuns: 1000 };
@@ -68,62 +70,44 @@ test('damaged text is accepted exactly if JSON.parse accepts it, and its numbers
   );
 });
 
-/** Changes a tree by a sequence of choices, and records the splices that make the same changes in its text. */
-class Editor {
-  readonly splices: Splice[] = [];
-  readonly #text: JsonText;
-  readonly #choices: Iterator<number>;
-  readonly #value: Tree;
-
-  constructor(text: JsonText, choices: readonly number[], value: Tree) {
-    this.#text = text;
-    this.#choices = choices.values();
-    this.#value = value;
+/** Makes one change in a draft, by a sequence of choices. Returns the tree with the same change. */
+function edited(tree: Tree, draft: Draft, value: Tree, choose: (count: number) => number): Tree {
+  const budget = new WorkBudget();
+  const action = choose(8);
+  if (typeof tree !== 'object' || tree === null || action === 0) {
+    draft.replace(textOf(value), budget);
+    return value;
   }
-
-  edit(tree: Tree, span: Span): Tree {
-    if (typeof tree !== 'object' || tree === null) return tree;
-    // A container either loses children or gains some.
-    const grows = this.#choose(2) === 1;
-    const children = [...childrenOf(this.#text, span)];
-    const entries = Object.entries(tree).flatMap(([name, inner], at) =>
-      this.#child(inner, children[at]!, !grows).map((edited): [string, Tree] => [name, edited]),
-    );
-    const value = this.#value;
-    if (isObject(tree)) {
-      if (grows) this.splices.push(addition(span, stringText('new'), textOf(value)));
-      return Object.fromEntries(grows ? [...entries, ['new', value]] : entries);
+  const entries = Object.entries(tree);
+  assert.equal(draft.length(budget), entries.length);
+  const at = choose(entries.length + 1);
+  const [name = `new${choose(3)}`, child = isObject(tree) ? tree[name] : undefined] = entries[at] ?? [];
+  const key = isObject(tree) ? stringText(name) : at;
+  if (child === undefined || (action === 1 && !isObject(tree))) {
+    draft.add(key, textOf(value), budget);
+    entries.splice(at, 0, [name, value]);
+  } else {
+    const [index, own] = [entries.findIndex(([each]) => each === name), draft.child(key, budget)!];
+    if (action > 3) entries[index] = [name, edited(child, own, value, choose)];
+    else {
+      own.remove(budget);
+      entries.splice(index, 1);
+      if (isObject(tree)) assert.equal(draft.child(key, budget), undefined);
     }
-    const elements = entries.map(([, element]) => element);
-    if (!grows) return elements;
-    const at = this.#choose(elements.length + 1);
-    this.splices.push(insertion(span, [textOf(value), textOf(at)], children[at]));
-    return elements.toSpliced(at, 0, value, at);
   }
-
-  #child(tree: Tree, child: Child, mayRemove: boolean): Tree[] {
-    // The changes within a child are recorded also if the child is then replaced or removed.
-    const edited = this.edit(tree, child);
-    const choice = this.#choose(4);
-    if (choice === 0 || (choice > 1 && !mayRemove)) return [edited];
-    const splice = choice === 1 ? replacement(child, textOf(this.#value)) : removal(child);
-    this.splices.push(...(choice === 3 ? [splice, splice] : [splice]));
-    return choice === 1 ? [this.#value] : [];
-  }
-
-  #choose(count: number): number {
-    return (this.#choices.next().value ?? 0) % count;
-  }
+  return isObject(tree) ? Object.fromEntries(entries) : entries.map(([, element]) => element);
 }
 
-test('splices in any order change the text as the same edits change a tree', async () => {
+test('a sequence of changes of a draft has the same result as on a tree', async () => {
   await fc.assert(
-    fc.property(trees, fc.array(fc.nat(59), { minLength: 40 }), trees, (tree, choices, value) => {
-      const text = textOf(tree);
-      const editor = new Editor(text, choices, value);
-      const expected = JSON.stringify(editor.edit(tree, rootOf(text)));
-      for (const splices of [editor.splices, editor.splices.toReversed()])
-        assert.equal(utf8Text(spliced(text, splices)), expected);
+    fc.property(trees, fc.array(trees, { maxLength: 20 }), fc.nat(), (first, values, choices) => {
+      const random = new Prng(choices);
+      const draft = new Draft(textOf(first));
+      let tree = first;
+      for (const value of values) {
+        tree = edited(tree, draft, value, (count) => random.below(count));
+        assert.equal(utf8Text(draft.text(new WorkBudget())), JSON.stringify(tree));
+      }
     }),
     runs,
   );
@@ -141,11 +125,10 @@ function merged(target: Tree | undefined, patch: Tree): Tree {
 
 test('a merge patch changes the text as it changes a tree', async () => {
   await fc.assert(
-    fc.property(trees, trees, (target, patch) => {
-      assert.equal(
-        utf8Text(mergePatched(textOf(target), textOf(patch))),
-        JSON.stringify(merged(target, patch)),
-      );
+    fc.property(trees, trees, fc.boolean(), (small, patch, isLarge) => {
+      // A much larger object is changed member by member.
+      const target = isLarge && isObject(small) ? { ...small, padding: 'x'.repeat(20_000) } : small;
+      assert.equal(mergedText(textOf(target), textOf(patch)), JSON.stringify(merged(target, patch)));
     }),
     { numRuns: 3000 },
   );

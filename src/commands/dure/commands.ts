@@ -7,9 +7,11 @@ import { assertInCommand } from '../../base/assert.ts';
 import { decodeBase64Url, encodeBase64Url } from '../../base/base64.ts';
 import { BYTES_EMPTY, type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { type Steps, stepsOf } from '../../base/steps.ts';
 import { strictUtf8Text } from '../../base/utf8.ts';
-import { JsonError } from '../../json/canonical.ts';
-import { type Pointer, parsePointer, ScanBudget } from '../../json/pointer.ts';
+import { WorkBudget } from '../../json/budget.ts';
+import { JsonError } from '../../json/error.ts';
+import { type Pointer, parsePointer } from '../../json/pointer.ts';
 import { policyText, requestPolicyFromText } from '../../policy/policy-text.ts';
 import { ErrorReply, MapReply, OK, type RespValue, SimpleString } from '../../resp/value.ts';
 import { CONTEXT_BYTES_MAX } from '../../rows/causal-context.ts';
@@ -52,14 +54,16 @@ function pathOf({ args }: Call): Pointer | undefined {
 }
 
 /** Returns the value of each version at a path, or null where it has none. */
-function partsOf(versions: readonly RowBody[], path: Pointer): readonly (Uint8Array | null)[] | ErrorReply {
-  const budget = new ScanBudget();
+function* partsOf(call: Call, versions: readonly RowBody[], path: Pointer): Steps<RespValue> {
+  const budget = new WorkBudget();
+  const parts: (Uint8Array | null)[] = [];
   try {
-    return versions.map((version) => partOf(version, path, undefined, budget) ?? null);
+    for (const version of versions) parts.push((yield* partOf(version, path, undefined, budget)) ?? null);
   } catch (error) {
     if (!(error instanceof JsonError)) throw error;
-    return new ErrorReply(error instanceof NotJson ? 'WRONGTYPE' : 'ERR', error.message);
+    refuse(new ErrorReply(error instanceof NotJson ? 'WRONGTYPE' : 'ERR', error.message));
   }
+  return yield* stepsOf(valuesReply(call, parts));
 }
 
 function getVersions(call: Call): void {
@@ -70,8 +74,7 @@ function getVersions(call: Call): void {
       return;
     }
     countLookup(call, read.versions.length > 0);
-    const values =
-      path === undefined ? read.versions.map(({ value }) => value) : partsOf(read.versions, path);
+    const values = read.versions.map(({ value }) => value);
     // DURE.SET would turn a document into a string, so a caller that writes the value back must know of one.
     const isDocument = path === undefined && read.versions[0]?.kind === KIND_JSON;
     const answer = (listed: RespValue): void =>
@@ -84,8 +87,11 @@ function getVersions(call: Call): void {
           ...(isDocument ? [['type', kindName(KIND_JSON)] as const] : []),
         ]),
       );
-    if (values instanceof ErrorReply) call.reply(values);
-    else afterSteps(call, valuesReply(call, values), answer);
+    afterSteps(
+      call,
+      path === undefined ? valuesReply(call, values) : partsOf(call, read.versions, path),
+      answer,
+    );
   });
   // A collection or a chunked string needs a second read. `dure/client` shares its connections among unrelated calls, and needs
   // only the order of each key.

@@ -1,19 +1,20 @@
 /** The JSON commands that read values of any type, and the members of objects. */
 
-import { BYTES_EMPTY, ByteWriter, utf8Text } from '../../base/bytes.ts';
-import type { Steps } from '../../base/steps.ts';
+import { BYTES_EMPTY, ByteWriter, byteString, utf8Text } from '../../base/bytes.ts';
+import { type Steps, stepsOf } from '../../base/steps.ts';
 import { stringText } from '../../json/canonical.ts';
 import { formatted, type Whitespace } from '../../json/format.ts';
+import { Outline } from '../../json/outline.ts';
 import type { JsonPath } from '../../json/path.ts';
+import { isLegacyPath } from '../../json/path-parser.ts';
 import {
   CLOSE_OBJECT,
   COLON,
   COMMA,
-  childrenOf,
+  endOfString,
   type JsonText,
-  nameSpanOf,
   OPEN_OBJECT,
-  rootOf,
+  type Span,
   textAt,
   typeAt,
 } from '../../json/spans.ts';
@@ -23,8 +24,7 @@ import { KIND_JSON } from '../../rows/names.ts';
 import { isWord, refuse } from '../arguments.ts';
 import { arityError, errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
-import { childCount } from './arrays.ts';
-import { Budget, refuseLongReply } from './budget.ts';
+import { type Budget, refuseLongReply } from './budget.ts';
 import {
   ERROR_NO_DOCUMENT,
   ERROR_NO_PATH,
@@ -66,85 +66,115 @@ function getOptionsOf(call: Call): GetOptions {
 }
 
 /** Returns the array of the selected values, or with `isLegacy` the first one, if there is any. */
-function selectedText(
-  text: JsonText,
+function* selectedText(
+  document: Outline,
   path: JsonPath,
   isLegacy: boolean,
   budget: Budget,
-): JsonText | undefined {
-  const matches = budget.select(path, text);
-  if (!isLegacy) return arrayText(text, matches, budget);
-  const first = matches[0] && textAt(text, matches[0]);
+): Steps<JsonText | undefined> {
+  const matches = yield* path.select(document, budget);
+  if (!isLegacy) return arrayText(document.text, matches, budget);
+  const first = matches[0] && textAt(document.text, matches[0]);
   budget.reply(first?.length ?? 0);
   return first;
 }
 
 /** Returns an object with a member for each path. One `$` path makes all of them select arrays. */
-function textByPath(text: JsonText, written: readonly Uint8Array[], budget: Budget): JsonText {
-  const paths = new Map(written.map((path) => [utf8Text(path), pathOf(path)]));
-  const isLegacy = paths.values().every((path) => path.isLegacy);
+function* textByPath(document: Outline, paths: readonly Uint8Array[], budget: Budget): Steps<JsonText> {
+  const isLegacy = paths.every(isLegacyPath);
+  const seen = new Set<string>();
   const out = new ByteWriter();
-  for (const [name, path] of paths) {
+  let isComplete = true;
+  for (const path of paths) {
+    if (budget.isPauseDue()) yield;
+    const parsed = pathOf(path, budget);
+    if (seen.size === seen.add(byteString(path)).size) continue;
+    const name = stringText(utf8Text(path));
+    budget.reply(name.length);
+    const selected = yield* selectedText(document, parsed, isLegacy, budget);
+    // An invalid path is reported before a missing one.
+    isComplete &&= selected !== undefined;
     out.u8(out.length === 0 ? OPEN_OBJECT : COMMA);
-    out.raw(stringText(name));
+    out.raw(name);
     out.u8(COLON);
-    out.raw(selectedText(text, path, isLegacy, budget) ?? refuse(ERROR_NO_PATH));
+    out.raw(selected ?? BYTES_EMPTY);
   }
   out.u8(CLOSE_OBJECT);
-  return out.view();
+  return isComplete ? out.view() : refuse(ERROR_NO_PATH);
+}
+
+function* expandedMatches(
+  document: Outline,
+  path: JsonPath,
+  expansion: Expansion,
+  budget: Budget,
+): Steps<RespValue> {
+  const values: RespValue[] = [];
+  for (const match of yield* path.select(document, budget)) {
+    values.push(yield* stepsOf(expanded(document, match, expansion, budget)));
+    if (budget.isPauseDue()) yield;
+  }
+  return values;
 }
 
 const pathsMax = 1024;
 const errorManyPaths = errorReply(`ERR JSON.GET takes at most ${pathsMax} paths; request fewer at a time`);
 
-function get(call: Call, text: JsonText | undefined): RespValue {
+function* get(call: Call, document: Outline | undefined, budget: Budget): Steps<RespValue> {
   const { paths, whitespace, expansion } = getOptionsOf(call);
   if (paths.length > pathsMax) refuse(errorManyPaths);
-  const first = pathOf(paths[0]);
-  if (text === undefined) return null;
-  const budget = new Budget();
+  const first = pathOf(paths[0], budget);
+  if (document === undefined) return null;
   if (expansion !== undefined) {
-    return [first, ...paths.slice(1).map((path) => pathOf(path))].map((path) =>
-      budget.select(path, text).map((match) => expanded(textAt(text, match), expansion, budget)),
-    );
+    const lists = [yield* expandedMatches(document, first, expansion, budget)];
+    for (const path of paths.slice(1)) {
+      if (budget.isPauseDue()) yield;
+      lists.push(yield* expandedMatches(document, pathOf(path, budget), expansion, budget));
+    }
+    return lists;
   }
   const bytesMax = budget.replyBytesLeft;
-  const selected =
-    paths.length > 1 ? textByPath(text, paths, budget) : selectedText(text, first, first.isLegacy, budget);
+  const selected = yield* paths.length > 1
+    ? textByPath(document, paths, budget)
+    : selectedText(document, first, first.isLegacy, budget);
   if (selected === undefined) return ERROR_NO_PATH;
-  return whitespace === undefined
-    ? selected
-    : (formatted(selected, whitespace, bytesMax) ?? refuseLongReply());
+  if (whitespace === undefined) return selected;
+  return (yield* formatted(selected, whitespace, bytesMax, budget)) ?? refuseLongReply();
 }
 
 /** As in MGET, a key of another type counts as missing. */
-function* getMany({ args }: Call, ...collections: readonly Collection[]): Steps<RespValue> {
-  const path = pathOf(args.at(-1));
-  const budget = new Budget();
+function* getMany({ args }: Call, budget: Budget, ...collections: readonly Collection[]): Steps<RespValue> {
+  const path = pathOf(args.at(-1), budget);
   const replies: RespValue[] = [];
   const unread = new Set(collections);
   for (const collection of collections) {
     const text = collection.kind === KIND_JSON ? storedText(collection) : undefined;
-    if (text !== undefined && unread.delete(collection)) budget.extendFor(text);
-    replies.push((text && selectedText(text, path, path.isLegacy, budget)) ?? null);
-    yield;
+    if (text !== undefined && unread.delete(collection)) budget.allowFor(text);
+    replies.push((text && (yield* selectedText(new Outline(text), path, path.isLegacy, budget))) ?? null);
+    if (budget.isPauseDue()) yield;
   }
   return replies;
 }
 
-const types: Reading = { read: (value) => typeAt(value, rootOf(value)), noKey: [null, null], noValue: null };
+const types: Reading = { read: ({ text }, value) => typeAt(text, value), noKey: [null, null], noValue: null };
 
-function type(call: Call, text: JsonText | undefined): RespValue {
+function* type(call: Call, document: Outline | undefined, budget: Budget): Steps<RespValue> {
   expectArgumentsUpTo(call, 3);
-  const reply = readSelected(text, pathOf(call.args[2]), types);
+  const reply = yield* readSelected(document, pathOf(call.args[2], budget), types, budget);
   return call.session.protocol === 3 ? [reply] : reply;
 }
 
-function namesOf(value: JsonText, budget: Budget): RespValue | undefined {
-  if (value[0] !== OPEN_OBJECT) return undefined;
-  return Array.from(childrenOf(value, rootOf(value)), (child) =>
-    stringReply(value, nameSpanOf(child), budget),
-  );
+function* namesOf(document: Outline, { start: object }: Span, budget: Budget): Steps<RespValue | undefined> {
+  const { text } = document;
+  if (text[object] !== OPEN_OBJECT) return undefined;
+  const members = document.childrenOf(object, budget);
+  const names: RespValue[] = [];
+  while (names.length < members.count) {
+    const start = members.startOf(names.length);
+    names.push(stringReply(text, { start, end: endOfString(text, start) }, budget));
+    if (budget.isPauseDue()) yield;
+  }
+  return names;
 }
 
 const errorNoObject = pathError('not an object');
@@ -154,10 +184,10 @@ export const JSON_READ_HANDLERS: HandlerTable = {
   'json.mget': readingDocuments(getMany),
   'json.type': readingDocument(type),
   'json.resp': readingSelected({
-    read: (value, budget) => expanded(value, 'RESP', budget),
+    read: (document, value, budget) => expanded(document, value, 'RESP', budget),
     noKey: [null, null],
   }),
-  'json.debug|memory': readingSelected({ read: ({ length }) => length, noKey: [[], 0] }, 3),
+  'json.debug|memory': readingSelected({ read: (_, { start, end }) => end - start, noKey: [[], 0] }, 3),
   'json.objkeys': readingSelected({
     read: namesOf,
     noKey: [ERROR_NO_DOCUMENT, null],
@@ -165,7 +195,8 @@ export const JSON_READ_HANDLERS: HandlerTable = {
     otherType: errorNoObject,
   }),
   'json.objlen': readingSelected({
-    read: (value) => (value[0] === OPEN_OBJECT ? childCount(value) : undefined),
+    read: (document, { start }, budget) =>
+      document.text[start] === OPEN_OBJECT ? document.childrenOf(start, budget).count : undefined,
     noKey: [errorNoObject, null],
     noValue: null,
     otherType: valueTypeError('object'),

@@ -1,16 +1,15 @@
 /** Converts JSON values to replies: text, or RESP's own types. */
 
 import { ByteWriter, byteString, utf8Bytes } from '../../base/bytes.ts';
+import { isSteps, type Steps, type Stepwise } from '../../base/steps.ts';
+import type { Outline } from '../../json/outline.ts';
 import {
   BACKSLASH,
   CLOSE_ARRAY,
   COMMA,
-  childrenOf,
   type JsonText,
-  nameSpanOf,
   numberAt,
   OPEN_ARRAY,
-  rootOf,
   type Span,
   stringAt,
   textAt,
@@ -40,6 +39,7 @@ export function arrayText(text: JsonText, spans: readonly Span[], budget: Budget
 /** Returns the content of a JSON string. */
 export function stringReply(text: JsonText, span: Span, budget: Budget): Uint8Array {
   budget.reply(span.end - span.start);
+  budget.spend(span.end - span.start);
   const content = text.subarray(span.start + 1, span.end - 1);
   return content.includes(BACKSLASH) ? utf8Bytes(stringAt(text, span)) : content;
 }
@@ -60,28 +60,50 @@ const markers: ReadonlyMap<string, SimpleString> = new Map(
  */
 export type Expansion = 'RESP' | 'EXPAND' | 'EXPAND1';
 
-export function expanded(value: JsonText, expansion: Expansion, budget: Budget): RespValue {
-  const root = rootOf(value);
-  const type = typeAt(value, root);
-  if (type === 'string' && expansion !== 'EXPAND1') return stringReply(value, root, budget);
-  budget.reply(expansion === 'EXPAND1' ? value.length : 0);
+export function expanded(
+  document: Outline,
+  value: Span,
+  expansion: Expansion,
+  budget: Budget,
+): Stepwise<RespValue> {
+  const { text } = document;
+  const type = typeAt(text, value);
+  if (type === 'string' && expansion !== 'EXPAND1') return stringReply(text, value, budget);
+  budget.reply(expansion === 'EXPAND1' ? value.end - value.start : 0);
   if (type === 'null') return null;
-  if (type === 'integer' || type === 'number') return numberReply(numberAt(value, root));
+  if (type === 'integer' || type === 'number') return numberReply(numberAt(text, value));
   if (type === 'boolean') {
-    const word = byteString(value);
+    const word = byteString(text, value.start, value.end);
     return expansion === 'RESP' ? markers.get(word)! : word === 'true';
   }
-  if (expansion === 'EXPAND1') return value;
-  budget.scan(value.length);
-  const items: RespValue[] = expansion === 'RESP' ? [markers.get(byteString(value, 0, 1))!] : [];
+  return expansion === 'EXPAND1'
+    ? textAt(text, value)
+    : expandedChildren(document, value.start, expansion, budget);
+}
+
+function* expandedChildren(
+  document: Outline,
+  parent: number,
+  expansion: Expansion,
+  budget: Budget,
+): Steps<RespValue> {
+  const { text } = document;
+  const isArray = text[parent] === OPEN_ARRAY;
+  const items: RespValue[] = expansion === 'RESP' ? [markers.get(isArray ? '[' : '{')!] : [];
   const pairs: [RespValue, RespValue][] = [];
-  for (const child of childrenOf(value, root)) {
-    const item = expanded(textAt(value, child), expansion, budget);
-    if (type === 'array') items.push(item);
-    else if (expansion === 'RESP') items.push(stringReply(value, nameSpanOf(child), budget), item);
-    else pairs.push([stringReply(value, nameSpanOf(child), budget), item]);
+  for (let at = document.nextChild(parent); at >= 0;) {
+    const start = document.valueAt(parent, at, budget);
+    const end = document.endOf(start, budget);
+    const work = expanded(document, { start, end }, expansion, budget);
+    const item = isSteps(work) ? yield* work : work;
+    const name = isArray ? undefined : stringReply(text, { start: at, end: start - 1 }, budget);
+    if (name === undefined) items.push(item);
+    else if (expansion === 'RESP') items.push(name, item);
+    else pairs.push([name, item]);
+    at = document.nextChild(parent, end);
+    if (budget.isPauseDue()) yield;
   }
-  return type === 'object' && expansion === 'EXPAND' ? new MapReply(pairs) : items;
+  return isArray || expansion === 'RESP' ? items : new MapReply(pairs);
 }
 
 /**

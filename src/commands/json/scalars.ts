@@ -1,14 +1,16 @@
 /** The JSON commands on numbers, strings and booleans. */
 
 import { byteString, bytesOf } from '../../base/bytes.ts';
+import type { Steps } from '../../base/steps.ts';
 import { numberText } from '../../json/canonical.ts';
-import { BACKSLASH, type JsonText, numberAt, QUOTE, rootOf, typeAt } from '../../json/spans.ts';
-import { spliced } from '../../json/splices.ts';
+import { BACKSLASH, type JsonText, numberAt, QUOTE, rootOf, textAt, typeAt } from '../../json/spans.ts';
+import { replacement, spliced } from '../../json/splices.ts';
 import type { RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { refuse } from '../arguments.ts';
 import { errorReply } from '../error-replies.ts';
 import type { Call, Handler, HandlerTable } from '../table/command.ts';
+import type { Budget } from './budget.ts';
 import {
   ERROR_NO_DOCUMENT,
   expectArgumentsUpTo,
@@ -55,15 +57,17 @@ function integerPower(base: bigint, exponent: bigint): bigint | undefined {
 }
 
 function calculating(operation: Operation): Handler {
-  return writingDocuments(({ args, session }, collection) => {
-    const [path, written] = [pathOf(args[2]), jsonOf(args[3]!)];
+  return writingDocuments(function* ({ args, session }, budget, collection) {
+    const [path, written] = [pathOf(args[2], budget), yield* jsonOf(args[3]!, budget)];
     const type = typeAt(written, rootOf(written));
     if (type !== 'integer' && type !== 'number') refuse(errorOperand);
     const operand = numberAt(written, rootOf(written));
-    const results = changeSelected(collection, path, ['integer', 'number'], (value) => {
-      const number = calculate(operation, numberAt(value, rootOf(value)), operand);
+    const results = yield* changeSelected(collection, path, ['integer', 'number'], budget, (value) => {
+      const before = value.text(budget);
+      const number = calculate(operation, numberAt(before, rootOf(before)), operand);
       const text = numberText(number);
-      return [text, session.protocol === 3 ? numberReply(number) : byteString(text)];
+      value.replace(text, budget);
+      return session.protocol === 3 ? numberReply(number) : byteString(text);
     });
     if (session.protocol === 3) return results.map((result) => result ?? null);
     if (path.isLegacy) return changeReply(path, results, errorNoNumber);
@@ -74,17 +78,19 @@ function calculating(operation: Operation): Handler {
 const [textTrue, textFalse] = [bytesOf('true'), bytesOf('false')];
 const errorNoBoolean = pathError('not a bool');
 
-function toggle({ args }: Call, collection: Collection): RespValue {
-  const path = pathOf(args[2]);
-  const results = changeSelected(collection, path, ['boolean'], (value) => {
-    const isTrue = value[0] !== textTrue[0];
-    return [isTrue ? textTrue : textFalse, path.isLegacy ? String(isTrue) : Number(isTrue)];
+function* toggle({ args }: Call, budget: Budget, collection: Collection): Steps<RespValue> {
+  const path = pathOf(args[2], budget);
+  const results = yield* changeSelected(collection, path, ['boolean'], budget, (value) => {
+    const isTrue = value.bytes === textFalse.length;
+    value.replace(isTrue ? textTrue : textFalse, budget);
+    return path.isLegacy ? String(isTrue) : Number(isTrue);
   });
   return changeReply(path, results, errorNoBoolean);
 }
 
 /** Returns the bytes of a string's content. In canonical text, each escape stands for one byte. */
-function stringLength(value: JsonText): number {
+function stringLength(value: JsonText, budget: Budget): number {
+  budget.spend(value.length);
   let length = value.length - 2;
   for (let at = value.indexOf(BACKSLASH); at >= 0; at = value.indexOf(BACKSLASH, at + 2))
     length -= value[at + 1] === 0x75 ? 5 : 1;
@@ -94,15 +100,17 @@ function stringLength(value: JsonText): number {
 const errorNoString = pathError('not a string');
 const errorNotString = valueTypeError('string');
 
-function append(call: Call, collection: Collection): RespValue {
+function* append(call: Call, budget: Budget, collection: Collection): Steps<RespValue> {
   expectArgumentsUpTo(call, 4);
   const { args } = call;
-  const [path, suffix] = [pathOf(args.length === 4 ? args[2] : undefined), jsonOf(args.at(-1)!)];
+  const path = pathOf(args.length === 4 ? args[2] : undefined, budget);
+  const suffix = yield* jsonOf(args.at(-1)!, budget);
   if (suffix[0] !== QUOTE) refuse(errorNotString);
-  const pieces = [suffix.subarray(1)];
-  const results = changeSelected(collection, path, ['string'], (value) => {
-    const longer = spliced(value, [{ start: value.length - 1, end: value.length, pieces }]);
-    return [longer, stringLength(longer)];
+  const results = yield* changeSelected(collection, path, ['string'], budget, (value) => {
+    const closingQuote = { start: value.bytes - 1, end: value.bytes };
+    const longer = spliced(value.text(budget), [replacement(closingQuote, suffix.subarray(1))]);
+    value.replace(longer, budget);
+    return stringLength(longer, budget);
   });
   return changeReply(path, results, errorNoString);
 }
@@ -114,7 +122,8 @@ export const JSON_SCALAR_HANDLERS: HandlerTable = {
   'json.toggle': writingDocuments(toggle),
   'json.strappend': writingDocuments(append),
   'json.strlen': readingSelected({
-    read: (value) => (value[0] === QUOTE ? stringLength(value) : undefined),
+    read: ({ text }, value, budget) =>
+      text[value.start] === QUOTE ? stringLength(textAt(text, value), budget) : undefined,
     noKey: [ERROR_NO_DOCUMENT, null],
     otherType: errorNotString,
   }),

@@ -1,18 +1,18 @@
 /** The JSON commands that set, merge, delete and clear values of any type. */
 
 import { bytesOf } from '../../base/bytes.ts';
-import type { Steps } from '../../base/steps.ts';
-import { mergePatched } from '../../json/merge-patch.ts';
-import type { JsonPath, Match } from '../../json/path.ts';
-import { COLON, type JsonText, numberAt, typeAt } from '../../json/spans.ts';
-import { addition, checkDepth, removal, replacement, type Splice, spliced } from '../../json/splices.ts';
+import { type Steps, thenInSteps } from '../../base/steps.ts';
+import type { Draft } from '../../json/draft.ts';
+import { mergeInto } from '../../json/merge-patch.ts';
+import type { JsonPath } from '../../json/path.ts';
+import { type JsonText, numberAt, rootOf } from '../../json/spans.ts';
 import { type ErrorReply, OK, type RespValue } from '../../resp/value.ts';
 import type { Collection } from '../../rows/collection.ts';
 import { setDocument } from '../../rows/document.ts';
 import { isWord, refuse, syntaxError } from '../arguments.ts';
 import { arityError, errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
-import { Budget } from './budget.ts';
+import type { Budget } from './budget.ts';
 import {
   ERROR_NO_DOCUMENT,
   ERROR_NO_PATH,
@@ -22,12 +22,16 @@ import {
   storedText,
   writingDocuments,
 } from './documents.ts';
-import { edited } from './selections.ts';
+import { changeDocument } from './drafts.ts';
+import { editSelected } from './selections.ts';
 
 const errorNotRoot = errorReply('ERR new objects must be created at the root');
 const errorIndefinite = errorReply('ERR wrong static path');
 const errorNoElement = errorReply('ERR array index out of range');
 const errorFormat = errorReply('ERR wrong format');
+
+const [zero, emptyArray, emptyObject] = [bytesOf('0'), bytesOf('[]'), bytesOf('{}')];
+const tripleUnits = 1000;
 
 type Condition = 'NX' | 'XX' | undefined;
 
@@ -43,82 +47,72 @@ function conditionOf({ args }: Call): Condition {
   return condition;
 }
 
-/** Returns the matches that no other one contains, each once. */
-function outermost(matches: readonly Match[]): readonly Match[] {
-  if (matches.length < 2) return matches;
-  const kept: Match[] = [];
-  for (const match of matches.toSorted((a, b) => a.start - b.start))
-    if (match.start >= (kept.at(-1)?.end ?? 0)) kept.push(match);
-  return kept;
-}
-
-function checkDepthAt(matches: readonly Match[], value: JsonText): void {
-  checkDepth(
-    matches.reduce((deepest, { depth }) => Math.max(deepest, depth), 0),
-    value,
-  );
-}
-
-/** Adds the member that a path names and does not select. Returns undefined if its parent is missing, or no object. */
-function withMember(text: JsonText, path: JsonPath, value: JsonText, budget: Budget): JsonText | undefined {
+/** Adds the member that a path names and does not select. Returns false if its parent is missing, or no object. */
+function addMember(document: Draft, path: JsonPath, value: JsonText, budget: Budget): boolean {
   if (!path.isDefinite) refuse(errorIndefinite);
   const { parent, name } = path.creates ?? refuse(errorNoElement);
-  const [object] = budget.select(parent, text);
-  if (object === undefined || typeAt(text, object) !== 'object') return undefined;
-  checkDepth(object.depth + 1, value);
-  return spliced(text, [addition(object, name, value)]);
+  const object = parent.enter(document, budget)?.scope;
+  if (object?.type !== 'object') return false;
+  object.add(name, value, budget);
+  return true;
 }
 
-/** Returns the document after a JSON.SET, or undefined if that sets nothing. */
-function withValue(
-  text: JsonText | undefined,
+/** Returns false if it sets nothing. */
+function* setValue(
+  document: Draft,
   path: JsonPath,
   value: JsonText,
   budget: Budget,
   condition?: Condition,
-): JsonText | undefined {
-  if (text === undefined) return condition === 'XX' ? undefined : path.isRoot ? value : refuse(errorNotRoot);
-  if (path.isRoot) return condition === 'NX' ? undefined : value;
-  const matches = outermost(budget.select(path, text));
-  if (matches.length === 0) return condition === 'XX' ? undefined : withMember(text, path, value, budget);
-  if (condition === 'NX') return path.isDefinite ? undefined : refuse(errorIndefinite);
-  checkDepthAt(matches, value);
-  return spliced(
-    text,
-    matches.map((match) => replacement(match, value)),
-  );
+): Steps<boolean> {
+  const count = yield* editSelected(document, path, 'outermost', budget, (match) => {
+    if (condition !== 'NX') match.replace(value, budget);
+  });
+  if (count === 0) return condition !== 'XX' && addMember(document, path, value, budget);
+  return condition !== 'NX' || (!path.isDefinite && refuse(errorIndefinite));
 }
 
-function stored(collection: Collection, text: JsonText | undefined): RespValue {
-  if (text === undefined) return null;
-  setDocument(collection, text);
+/** Creates a document, which must be set at its root. */
+function create(collection: Collection, path: JsonPath, value: JsonText): RespValue {
+  setDocument(collection, path.isRoot ? value : refuse(errorNotRoot));
   return OK;
 }
 
-function set(call: Call, collection: Collection): RespValue {
+function* set(call: Call, budget: Budget, collection: Collection): Steps<RespValue> {
   const condition = conditionOf(call);
   const text = storedText(collection);
-  const [path, value] = [pathOf(call.args[2]), jsonOf(call.args[3]!)];
-  return stored(collection, withValue(text, path, value, new Budget(), condition));
+  const [path, value] = [pathOf(call.args[2], budget), yield* jsonOf(call.args[3]!, budget)];
+  if (text === undefined) return condition === 'XX' ? null : create(collection, path, value);
+  const change = (document: Draft): Steps<boolean> => setValue(document, path, value, budget, condition);
+  return (yield* changeDocument(collection, text, budget, change)) ? OK : null;
 }
 
 /** Each triple sees the earlier ones. If one cannot be set, none is. */
-function* setMany({ args, command }: Call, ...collections: readonly Collection[]): Steps<RespValue> {
-  if (args.length % 3 !== 1) refuse(arityError(command));
-  const budget = new Budget();
-  // A collection would keep every intermediate document for its rollback.
-  const documents = new Map<Collection, JsonText>();
-  for (const [at, collection] of collections.entries()) {
-    const text = documents.get(collection) ?? storedText(collection);
-    if (text !== undefined && !documents.has(collection)) budget.extendFor(text);
-    const [path, value] = [pathOf(args[3 * at + 2]), jsonOf(args[3 * at + 3]!)];
-    const changed = withValue(text, path, value, budget) ?? refuse(errorNoParent(at));
-    if (!path.isRoot) budget.scan(changed.length);
-    documents.set(collection, changed);
-    yield;
+function* setMany(call: Call, budget: Budget, ...collections: readonly Collection[]): Steps<RespValue> {
+  if (call.args.length % 3 !== 1) refuse(arityError(call.command));
+  for (const [collection, triples] of Map.groupBy(collections.keys(), (at) => collections[at]!)) {
+    const text = storedText(collection);
+    if (text === undefined && !pathOf(call.args[3 * triples[0]! + 2], budget).isRoot) refuse(errorNotRoot);
+    yield* changeDocument(collection, text ?? zero, budget, (document) =>
+      setTriples(document, call, triples, budget),
+    );
   }
-  for (const [collection, text] of documents) setDocument(collection, text);
   return OK;
+}
+
+function* setTriples(
+  document: Draft,
+  { args }: Call,
+  triples: readonly number[],
+  budget: Budget,
+): Steps<void> {
+  for (const at of triples) {
+    if (budget.isPauseDue()) yield;
+    const [path, value] = [pathOf(args[3 * at + 2], budget), yield* jsonOf(args[3 * at + 3]!, budget)];
+    if (!(yield* setValue(document, path, value, budget))) refuse(errorNoParent(at));
+    document.endOperation(budget);
+    budget.spend(tripleUnits);
+  }
 }
 
 function errorNoParent(triple: number): ErrorReply {
@@ -126,57 +120,59 @@ function errorNoParent(triple: number): ErrorReply {
 }
 
 /** As in Redis, a value that the command creates is the patch itself, with its nulls. */
-function merge(call: Call, collection: Collection): RespValue {
+function* merge(call: Call, budget: Budget, collection: Collection): Steps<RespValue> {
   if (conditionOf(call) !== undefined) syntaxError();
   const text = storedText(collection);
-  const [path, patch] = [pathOf(call.args[2]), jsonOf(call.args[3]!)];
-  if (text === undefined) return stored(collection, path.isRoot ? patch : refuse(errorNotRoot));
-  const budget = new Budget();
-  const matches = budget.select(path, text);
-  if (matches.length === 0) return stored(collection, withMember(text, path, patch, budget));
-  checkDepthAt(matches, patch);
-  // Each match reads the patch again. A colon in a string only raises the estimate.
-  const members = matches.length > 1 ? patch.reduce((count, byte) => count + Number(byte === COLON), 0) : 0;
-  budget.visit((matches.length - 1) * members);
-  const merged = edited(text, matches, budget, (value) => {
-    budget.scan(patch.length);
-    return mergePatched(value, patch);
-  });
-  return stored(collection, merged);
+  const [path, patch] = [pathOf(call.args[2], budget), yield* jsonOf(call.args[3]!, budget)];
+  if (text === undefined) return create(collection, path, patch);
+  return yield* changeDocument(collection, text, budget, (document) =>
+    thenInSteps(
+      editSelected(document, path, 'all', budget, (value) => mergeInto(value, patch, budget)),
+      (count) => (count > 0 || addMember(document, path, patch, budget) ? OK : null),
+    ),
+  );
 }
 
 /** As in Redis, a document that loses its last member or element is deleted. */
-function remove(call: Call, collection: Collection): RespValue {
+function* remove(call: Call, budget: Budget, collection: Collection): Steps<RespValue> {
   expectArgumentsUpTo(call, 3);
   const text = storedText(collection);
-  const path = pathOf(call.args[2]);
+  const path = pathOf(call.args[2], budget);
   if (text === undefined) return 0;
-  const matches = outermost(new Budget().select(path, text));
-  if (matches.length === 0) return 0;
-  const rest = matches[0]!.depth === 0 ? undefined : spliced(text, matches.map(removal));
-  if (rest === undefined || rest.length === 2) collection.clear();
-  else setDocument(collection, rest);
-  return matches.length;
+  return yield* changeDocument(collection, text, budget, (document) => removeValues(document, path, budget));
 }
 
-const [zero, emptyArray, emptyObject] = [bytesOf('0'), bytesOf('[]'), bytesOf('{}')];
+function* removeValues(document: Draft, path: JsonPath, budget: Budget): Steps<number> {
+  const count = yield* editSelected(document, path, 'outermost', budget, (value) => value.remove(budget));
+  if (count > 0 && document.bytes === emptyArray.length) document.remove(budget);
+  return count;
+}
 
 /** Returns undefined if there is nothing to clear. */
-function clearing(text: JsonText, match: Match): Splice | undefined {
-  const type = typeAt(text, match);
-  if (type === 'integer' || type === 'number')
-    return Number(numberAt(text, match)) === 0 ? undefined : replacement(match, zero);
-  if ((type !== 'array' && type !== 'object') || match.end - match.start === 2) return undefined;
-  return replacement(match, type === 'array' ? emptyArray : emptyObject);
+function cleared(value: Draft, budget: Budget): JsonText | undefined {
+  const { type } = value;
+  if (type === 'integer' || type === 'number') {
+    const text = value.text(budget);
+    return Number(numberAt(text, rootOf(text))) === 0 ? undefined : zero;
+  }
+  if ((type !== 'array' && type !== 'object') || value.bytes === emptyArray.length) return undefined;
+  return type === 'array' ? emptyArray : emptyObject;
 }
 
-function clear(call: Call, collection: Collection): RespValue {
+function* clear(call: Call, budget: Budget, collection: Collection): Steps<RespValue> {
   expectArgumentsUpTo(call, 3);
   const text = storedText(collection) ?? refuse(ERROR_NO_DOCUMENT);
-  const matches = outermost(new Budget().select(pathOf(call.args[2]), text));
-  const splices = matches.flatMap((match) => clearing(text, match) ?? []);
-  if (splices.length > 0) setDocument(collection, spliced(text, splices));
-  return splices.length;
+  const path = pathOf(call.args[2], budget);
+  let count = 0;
+  yield* changeDocument(collection, text, budget, (document) =>
+    editSelected(document, path, 'outermost', budget, (value) => {
+      const empty = cleared(value, budget);
+      if (empty === undefined) return;
+      value.replace(empty, budget);
+      count++;
+    }),
+  );
+  return count;
 }
 
 export const JSON_WRITE_HANDLERS: HandlerTable = {

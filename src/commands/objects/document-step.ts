@@ -1,7 +1,10 @@
 /** The steps `DOCUMENT` and `SETJSON` of a conditional transaction, through which HTTP and the client write whole documents. */
 
 import type { ByteString } from '../../base/bytes.ts';
-import { canonicalJson, JsonError } from '../../json/canonical.ts';
+import type { Steps } from '../../base/steps.ts';
+import type { WorkBudget } from '../../json/budget.ts';
+import { canonicalJson } from '../../json/canonical.ts';
+import { JsonError } from '../../json/error.ts';
 import { checkSize, DOCUMENT_BYTES_MAX } from '../../json/splices.ts';
 import type { KeysView } from '../../node/api/api.ts';
 import { setDocument } from '../../rows/document.ts';
@@ -14,13 +17,17 @@ import type { PatchFailure } from './patch-step.ts';
  * Returns the text of the document that a step writes. Like JSON.SET, it replaces no key of another type.
  * @param kind that of the key; undefined if it is missing
  */
-export function documentTextOf(value: Uint8Array, kind: number | undefined): Uint8Array | PatchFailure {
+export function* documentTextOf(
+  value: Uint8Array,
+  kind: number | undefined,
+  budget: WorkBudget,
+): Steps<Uint8Array | PatchFailure> {
   if (kind !== undefined && kind !== KIND_JSON) {
     const held = kindName(kind === KIND_CHUNKED ? KIND_STRING : kind);
     return { code: 'wrong-type', message: `the key holds a ${held}, and not a document: delete it first` };
   }
   try {
-    const text = canonicalJson(value, DOCUMENT_BYTES_MAX);
+    const text = yield* canonicalJson(value, budget, DOCUMENT_BYTES_MAX);
     checkSize(text.length);
     return text;
   } catch (error) {

@@ -4,13 +4,16 @@
  */
 
 import { type ByteString, byteString, bytesOf, utf8Bytes, utf8Text } from '../../base/bytes.ts';
-import { canonicalJson, JsonError } from '../../json/canonical.ts';
-import { PatchConflict, type Patched, parsePatch, patched } from '../../json/patch.ts';
-import type { ScanBudget } from '../../json/pointer.ts';
+import type { Steps } from '../../base/steps.ts';
+import type { WorkBudget } from '../../json/budget.ts';
+import { canonicalJson } from '../../json/canonical.ts';
+import { JsonError } from '../../json/error.ts';
+import { applyPatch, PatchConflict, parsePatch } from '../../json/patch.ts';
 import type { KeysView } from '../../node/api/api.ts';
 import { documentOf } from '../../rows/document.ts';
 import { KIND_CHUNKED, KIND_JSON } from '../../rows/names.ts';
 import { KIND_STRING, type RowBody } from '../../rows/row.ts';
+import { changedText } from '../json/drafts.ts';
 import { kindName } from '../keys/type-names.ts';
 import { checkStringSize, jsonOfString, NotJson } from './stored-json.ts';
 
@@ -33,13 +36,13 @@ export interface PatchedKey {
  * Computes the new value of a key, and writes nothing.
  * @param pending the transaction's buffered write to the key, if it has one
  */
-export function patchedKey(
+export function* patchedKey(
   view: KeysView,
   key: ByteString,
   pending: { readonly body: RowBody | undefined; readonly isDocument?: boolean } | undefined,
   patch: Uint8Array,
-  budget: ScanBudget,
-): PatchedKey | PatchFailure {
+  budget: WorkBudget,
+): Steps<PatchedKey | PatchFailure> {
   const { versions } = pending === undefined ? view.versions(key, true) : { versions: [] };
   // The write would replace all siblings by a value that derives from one.
   if (versions.length > 1)
@@ -50,17 +53,17 @@ export function patchedKey(
   const before = pending === undefined ? view.peek(key) : pending.body;
   if (before === undefined) return { code: 'not-found', message: 'there is no such key' };
   try {
-    budget.charge(patch.length);
-    const operations = parsePatch(patch);
-    if (before.kind !== KIND_JSON) {
-      const text = jsonOfString(stringOf(view, key, before), budget);
-      return resultOf(before, text, patched(text, operations, budget));
-    }
-    const text = pending?.isDocument === true ? before.value : documentOf(view.collection(key))!;
-    const canonical = operations.map((each) =>
-      'value' in each ? { ...each, value: canonicalJson(each.value) } : each,
+    const operations = yield* parsePatch(patch, budget);
+    let original: Uint8Array;
+    if (before.kind === KIND_JSON) {
+      original = pending?.isDocument === true ? before.value : documentOf(view.collection(key))!;
+      for (const [at, each] of operations.entries())
+        if ('value' in each) operations[at] = { ...each, value: yield* canonicalJson(each.value, budget) };
+    } else original = yield* jsonOfString(stringOf(view, key, before), budget);
+    const { text, result } = yield* changedText(original, budget, (draft) =>
+      applyPatch(draft, operations, budget),
     );
-    return resultOf(before, text, patched(text, canonical, budget));
+    return { before, text, sums: bytesOf(`[${result.map((sum) => byteString(sum)).join()}]`) };
   } catch (error) {
     if (!(error instanceof JsonError)) throw error;
     const code =
@@ -75,14 +78,6 @@ function stringOf(view: KeysView, key: ByteString, { kind, value }: RowBody): Ui
   const chunks = view.chunks(key);
   checkStringSize(chunks.length);
   return chunks.whole();
-}
-
-function resultOf(before: RowBody, original: Uint8Array, { text, sums }: Patched): PatchedKey {
-  return {
-    before,
-    text: text === original ? undefined : text,
-    sums: bytesOf(`[${sums.map((sum) => byteString(sum)).join()}]`),
-  };
 }
 
 /** Returns the `results` of a transaction whose patch has failed. */

@@ -1,8 +1,11 @@
 /** Reads parts of the JSON that a key holds, as a document or as a string. */
 
-import { JsonError } from '../../json/canonical.ts';
+import type { Steps } from '../../base/steps.ts';
+import type { WorkBudget } from '../../json/budget.ts';
+import { JsonError } from '../../json/error.ts';
 import { exactJson } from '../../json/exact.ts';
-import { type Pointer, ScanBudget, spanAt, withFields } from '../../json/pointer.ts';
+import { Outline } from '../../json/outline.ts';
+import { type Pointer, spanAt, withFields } from '../../json/pointer.ts';
 import { type JsonText, textAt } from '../../json/spans.ts';
 import { DOCUMENT_BYTES_MAX } from '../../json/splices.ts';
 import { KIND_JSON } from '../../rows/names.ts';
@@ -17,12 +20,11 @@ export function checkStringSize(bytes: number): void {
     throw new NotJson(`the value has ${bytes} bytes, and paths apply to at most ${DOCUMENT_BYTES_MAX}`);
 }
 
-/** @throws NotJson; JsonError beyond the budget */
-export function jsonOfString(value: Uint8Array, budget: ScanBudget): JsonText {
+/** @throws NotJson */
+export function* jsonOfString(value: Uint8Array, budget: WorkBudget): Steps<JsonText> {
   checkStringSize(value.length);
-  budget.charge(2 * value.length);
   try {
-    return exactJson(value);
+    return yield* exactJson(value, budget);
   } catch (error) {
     throw error instanceof JsonError
       ? new NotJson(`the stored value is not usable as JSON: ${error.message}`)
@@ -36,13 +38,17 @@ export function jsonOfString(value: Uint8Array, budget: ScanBudget): JsonText {
  * @param fields see `withFields`; they are relative to the path
  * @throws NotJson; JsonError beyond the budget
  */
-export function partOf(
+export function* partOf(
   { kind, value }: RowBody,
   path: Pointer,
-  fields?: readonly Pointer[],
-  budget: ScanBudget = new ScanBudget(),
-): JsonText | undefined {
-  const text = kind === KIND_JSON ? value : jsonOfString(value, budget);
-  const span = spanAt(text, path, budget);
-  return span && (fields === undefined ? textAt(text, span) : withFields(text, span, fields, budget));
+  fields: readonly Pointer[] | undefined,
+  budget: WorkBudget,
+): Steps<JsonText | undefined> {
+  const text = kind === KIND_JSON ? value : yield* jsonOfString(value, budget);
+  budget.allowFor(text);
+  const document = new Outline(text);
+  const span = spanAt(document, path, budget);
+  return (
+    span && (fields === undefined ? textAt(text, span) : yield* withFields(document, span, fields, budget))
+  );
 }

@@ -5,7 +5,7 @@
 
 import { BYTES_EMPTY, ByteReader, transientWriter } from '../../base/bytes.ts';
 import type { CodedError } from '../../base/errors.ts';
-import { runToEnd } from '../../base/steps.ts';
+import { type Steps, stepsOf } from '../../base/steps.ts';
 import {
   type NodeApi,
   type RequestOptions,
@@ -38,12 +38,12 @@ export function conditionalOnceTransaction(conditional: TransactionFunction): Tr
       ...conditional.keysOf(args, key),
       ...keysOfRecord(decodeRecord(record)),
     ],
-    run(view, [encoded = BYTES_EMPTY, ...args], key): UpdateReply {
+    *run(view, [encoded = BYTES_EMPTY, ...args], key): Steps<UpdateReply> {
       const record = decodeRecord(encoded);
       const recorded = readRecord(view, record);
       if (recorded instanceof ErrorReply) return new UpdateError(recorded.text);
       if (recorded !== undefined) return readReply(new ByteReader(recorded));
-      const reply = runToEnd(conditional.run(view, args, key)) as readonly UpdateReply[];
+      const reply = (yield* stepsOf(conditional.run(view, args, key))) as readonly UpdateReply[];
       const writer = transientWriter(64);
       // The keyspace events are left out, so that a retry does not publish them again.
       writeReply(writer, reply.slice(0, 2));

@@ -38,7 +38,8 @@ import {
 } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { unpackArguments } from '../../base/packed-arguments.ts';
-import { ScanBudget } from '../../json/pointer.ts';
+import { isSteps, type Steps, type Stepwise } from '../../base/steps.ts';
+import { WorkBudget } from '../../json/budget.ts';
 import type {
   KeysApi,
   KeysView,
@@ -234,8 +235,8 @@ class WriteBuffer {
   readonly #wantsEvents: boolean;
   /** Collections modified in place, with their earlier change counts for rollback. */
   readonly #opened: { readonly collection: Collection; readonly changes: number }[] = [];
-  /** Shared by all patches of the transaction. */
-  #budget: ScanBudget | undefined = undefined;
+  /** Shared by all documents and patches of the transaction. */
+  readonly #budget = new WorkBudget();
   /** Explains the step that has failed. */
   failure: readonly StepResult[] = [];
 
@@ -269,9 +270,8 @@ class WriteBuffer {
     return typeof reply === 'number' || typeof reply === 'bigint' ? BigInt(reply) : null;
   }
 
-  #patch(key: ByteString, patch: Uint8Array): StepResult | undefined {
-    this.#budget ??= new ScanBudget();
-    const outcome = patchedKey(this.#view, key, this.#pending.get(key), patch, this.#budget);
+  *#patch(key: ByteString, patch: Uint8Array): Steps<StepResult | undefined> {
+    const outcome = yield* patchedKey(this.#view, key, this.#pending.get(key), patch, this.#budget);
     if ('code' in outcome) {
       this.failure = encodePatchFailure(outcome);
       return undefined;
@@ -289,8 +289,8 @@ class WriteBuffer {
     return sums;
   }
 
-  #document(key: ByteString, value: Uint8Array): StepResult | undefined {
-    const text = documentTextOf(value, this.#kindOf(key));
+  *#document(key: ByteString, value: Uint8Array): Steps<StepResult | undefined> {
+    const text = yield* documentTextOf(value, this.#kindOf(key), this.#budget);
     if ('code' in text) {
       this.failure = encodePatchFailure(text);
       return undefined;
@@ -360,7 +360,7 @@ class WriteBuffer {
   }
 
   /** Executes a step, and returns its result, or undefined if it fails. */
-  execute({ key, name, argument }: Step): StepResult | undefined {
+  execute({ key, name, argument }: Step): Stepwise<StepResult | undefined> {
     switch (name) {
       case 'GET': {
         const current = this.#get(key);
@@ -418,7 +418,7 @@ class WriteBuffer {
  */
 export const conditionalTransaction = (perform: CommandRunner): TransactionFunction => ({
   keysOf: (args) => [...new Set(decodeSteps(args).map(({ key }) => key))],
-  run(view, args): UpdateReply {
+  *run(view, args): Steps<UpdateReply> {
     const steps = decodeSteps(args);
     const unmet = steps.flatMap((step, at) => (preconditionHolds(view, step) ? [] : [at]));
     if (unmet.length > 0) return [unmet, []];
@@ -431,7 +431,8 @@ export const conditionalTransaction = (perform: CommandRunner): TransactionFunct
       const step = buffer.resolved(given);
       if (wantsEvents) buffer.recordEvents(step);
       const isRefused = step.name === 'SET' && readKeys.has(step.key) && buffer.holdsDocument(step.key);
-      const result = isRefused ? undefined : buffer.execute(step);
+      const work = isRefused ? undefined : buffer.execute(step);
+      const result = isSteps(work) ? yield* work : work;
       if (result === undefined) {
         buffer.undo();
         return [[at], buffer.failure];

@@ -37,7 +37,7 @@ import { rawBodyOf } from './raw-body.ts';
 import { optionsOf } from './request-options.ts';
 import { PER_OPERATION } from './route-access.ts';
 import { type ConsistencyQuery, type GetQuery, QUERIES, validate, validateQuery } from './schemas.ts';
-import { type Selection, selectionOf } from './selection.ts';
+import { selectionOf } from './selection.ts';
 import type { UserNode } from './user-node.ts';
 import { formatTime, siblingsBody } from './value-json.ts';
 import { writeBySteps } from './write-steps.ts';
@@ -80,7 +80,7 @@ async function get(node: UserNode, request: FastifyRequest, reply: FastifyReply)
       .code(300)
       .type('application/json')
       .send(siblingsBody(key, read, query.as));
-  } else sendVersion(request, reply, query, etag, newest, select);
+  } else sendVersion(request, reply, query, etag, newest, select && (await select(newest)));
 }
 
 function sendVersion(
@@ -89,10 +89,10 @@ function sendVersion(
   query: GetQuery,
   etag: string,
   version: Version,
-  select: Selection | undefined,
+  part: Uint8Array | undefined,
 ): FastifyReply {
   const { kind, time, expireAt } = version;
-  const value = select?.(version) ?? version.value;
+  const value = part ?? version.value;
   reply.header('dure-type', kindName(kind)).header('dure-written-at', formatTime(time));
   if (expireAt !== 0) reply.header('dure-expires-at', formatTime(expireAt));
   if (!satisfiesIfMatch(etag, request.headers['if-match'])) {
@@ -103,7 +103,7 @@ function sendVersion(
     value,
     query.as,
     request.headers.accept,
-    select !== undefined || isCollectionKind(kind),
+    part !== undefined || isCollectionKind(kind),
   );
   const bytes = Buffer.from(value.buffer, value.byteOffset, value.byteLength);
   return reply.type(MEDIA_TYPES[media]).send(bytes);

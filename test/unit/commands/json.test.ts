@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { EXEC_TRANSACTION, PIPELINE_TRANSACTION } from '../../../src/commands/transactions/codec.ts';
+import { Outline } from '../../../src/json/outline.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
 import { OWN_REPLY_LIMITS } from '../../../src/resp/long-reply.ts';
@@ -18,10 +19,10 @@ import {
   exchangesOf,
   isExpected,
 } from '../../support/json-transcripts.ts';
-import type { PumpedOptions } from '../../support/pumped-cluster.ts';
+import type { PumpedCluster, PumpedOptions } from '../../support/pumped-cluster.ts';
 import { clusterWithClient, shown } from '../../support/pumped-commands.ts';
-import { advanceUntil, holdAll, hop } from '../../support/pumped-faults.ts';
-import { leaderOf } from '../../support/pumped-logs.ts';
+import { advanceUntil, directionsOf, holdAll, hop } from '../../support/pumped-faults.ts';
+import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
 
 function setUp(options: PumpedOptions = {}) {
@@ -41,6 +42,13 @@ function setUp(options: PumpedOptions = {}) {
     }
   };
   return { cluster, client, ask, play };
+}
+
+/** Runs one iteration of each node, and delivers one frame in each direction. */
+function iterate(cluster: PumpedCluster): void {
+  cluster.endIterations();
+  for (const [from, to] of directionsOf(cluster))
+    if (cluster.waiting(from, to).length > 0) cluster.deliver(from, to);
 }
 
 for (const [title, transcripts] of [
@@ -116,7 +124,7 @@ describe('a JSON command', () => {
       JSON.ARRAPPEND k $[*] "${long}" → -…the document would have
       JSON.MERGE k $[*] "${long}" → -…the document would have
       JSON.GET k INDENT ${long} → -…the reply would take
-      JSON.ARRAPPEND k ${repeated} "${long.slice(0, 5000)}" → -…would process more than
+      JSON.ARRAPPEND k ${repeated} "${long.slice(0, 5000)}" → -…too much work
       JSON.DEBUG MEMORY k → 3001
       JSON.SET k $ ["${long}"]
       JSON.GET k ${repeated} → -…ERR
@@ -127,17 +135,96 @@ describe('a JSON command', () => {
       JSON.RESP k ${repeated} → -…the reply would take`);
   });
 
-  it('refuses to visit millions of members in one step', () => {
+  it('refuses work that multiplies a document by its arguments', () => {
     const object = (count: number, value: string): string =>
       `{${Array.from({ length: count }, (_, at) => `"${at}":${value}`)}}`;
     const member = object(1000, '0');
     setUp().play(`
       JSON.SET k $ [${Array(200).fill('{}')}]
       JSON.MERGE k $[0:20] ${object(10_000, 'null')}
-      JSON.MERGE k $[*] ${object(10_000, 'null')} → -…would process more than
+      JSON.MERGE k $[*] ${object(10_000, 'null')} → -…too much work
       JSON.SET k $ [[${Array(50).fill(member)}]]
       JSON.ARRINDEX k $[0] ${member.replace(':0', ':1')} → (-1)
-      JSON.ARRINDEX k $[${Array(30).fill(0)}] ${member.replace(':0', ':1')} → -…would process more than`);
+      JSON.ARRINDEX k $[${Array(3000).fill(0)}] ${member.replace(':0', ':1')} → -…too much work`);
+  });
+
+  it('takes many paths, long ones too', () => {
+    const { ask } = setUp();
+    const names = Array.from({ length: 5000 }, (_, at) => `u${at}`);
+    ask('JSON.SET', 'k', '$', `{${names.map((name) => `"${name}":{"text":"${'x'.repeat(80)}","n":1}`)}}`);
+    const paths = names.slice(-1000).map((name) => `$.${name}.n`);
+    assert.equal(ask('JSON.MSET', ...paths.flatMap((path) => ['k', path, '2'])), '+OK');
+    assert.equal(ask('JSON.GET', 'k', ...paths), `'{${paths.map((path) => `"${path}":[2]`)}}'`);
+    const long = names.slice(0, 30).map((name) => `$${'.a'.repeat(8000)}.${name}`);
+    assert.equal(ask('JSON.GET', 'k', ...long), `'{${long.map((path) => `"${path}":[]`)}}'`);
+  });
+
+  it('lets other clients run while it reads or writes for long', () => {
+    const { cluster, client } = setUp({ limits: { stepsPerSlice: 1 } });
+    const text = `[${Array(100_000).fill('{"a":[1]}')}]`;
+    const other = cluster.client('n2');
+    for (const [reply, ...args] of [
+      ['+OK|', 'JSON.SET', 'k', '$', text],
+      ['$2|[]|', 'JSON.GET', 'k', '$..b'],
+      [':100000|', 'JSON.CLEAR', 'k', '$[*].a'],
+    ]) {
+      const answer = client.send(args);
+      const write = other.send('SET other 1');
+      for (let rounds = 0; rounds < 20 && write.pending; rounds++) iterate(cluster);
+      assert.deepEqual([write.pending, answer.pending], [false, true], args[0]);
+      advanceUntil(cluster, () => !answer.pending);
+      assert.equal(shown(answer), reply);
+    }
+  });
+
+  for (const nodes of [1, 3])
+    it(`spreads a pipeline of slow reads over several iterations, on ${nodes} nodes`, (t) => {
+      const { cluster, client } = clusterWithClient('n1', { nodes, replicas: nodes });
+      const indexes = Array.from({ length: 200 }, (_, at) => at);
+      client.askAndWait(`JSON.SET k $ [${indexes}]`);
+      const { find } = Outline.prototype;
+      const slowFind = t.mock.method(
+        Outline.prototype,
+        'find',
+        function (this: Outline, ...args: Parameters<Outline['find']>) {
+          for (const id of cluster.ids) cluster.machine(id).clock.monotonicMs++;
+          return find.apply(this, args);
+        },
+      );
+      const answers = indexes.map((at) => client.send(`JSON.GET k .[${at}]`));
+      for (let rounds = 0; rounds < 200 && answers.some(({ pending }) => pending); rounds++) {
+        assert.ok(slowFind.mock.callCount() <= 45, `${slowFind.mock.callCount()} reads in a row`);
+        slowFind.mock.resetCalls();
+        iterate(cluster);
+      }
+      assert.deepEqual(
+        answers.map((answer) => Number(shown(answer).split('|')[1])),
+        indexes,
+      );
+    });
+
+  it('shares one entry with the other changes of its document, each of which can still fail alone', () => {
+    const { cluster, client, ask } = setUp({
+      limits: { parts: { ...PART_LIMITS, indexBytesMax: 2_000_000 } },
+    });
+    const names = Array.from({ length: 100 }, (_, at) => `u${at}`);
+    ask('JSON.SET', 'k', '$', `{${names.map((name) => `"${name}":{"text":"${'x'.repeat(2000)}","n":0}`)}}`);
+    const { entries } = replicaOf(cluster, leaderOf(cluster, 'k')!, 'k').log;
+    const before = entries.last.index;
+    const increments = names.map((name) => `JSON.NUMINCRBY k .${name}.n 1`);
+    const failing = ['JSON.MSET k $.u0.n 9 k $.x.y 1', 'JSON.NUMINCRBY k $..n 9223372036854775807'];
+    const answers = [
+      ...increments,
+      ...failing,
+      'MULTI',
+      ...increments,
+      ...failing,
+      ...increments,
+      'EXEC',
+    ].map((each) => client.send(each));
+    advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+    assert.equal(entries.last.index - before, 1);
+    assert.equal(ask('JSON.GET', 'k', '$..n'), `'[${names.map(() => 3)}]'`);
   });
 
   it('stops parsing an argument at the size limit', () => {

@@ -261,7 +261,7 @@ for (const [type, store] of Object.entries(stores)) {
         await store(api, large);
         const deep = JSON.parse(`${'['.repeat(100)}${']'.repeat(100)}`) as unknown;
         const refused: readonly (readonly [RegExp, readonly object[]])[] = [
-          [/would scan more than/, Array(1000).fill(increment[0])],
+          [/too much work/, Array(1000).fill({ op: 'copy', from: '/text', path: '/copy' })],
           [/at most 1000 operations/, Array(1001).fill(increment[0])],
           [
             /would have \d+ bytes/,

@@ -3,8 +3,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bytesOf, utf8Text } from '../../../src/base/bytes.ts';
-import { canonicalJson, DEPTH_MAX, JsonError, numberText, stringText } from '../../../src/json/canonical.ts';
-import { json } from '../../support/json-text.ts';
+import { DEPTH_MAX, numberText, stringText } from '../../../src/json/canonical.ts';
+import { JsonError } from '../../../src/json/error.ts';
+import { canonical, json } from '../../support/json-text.ts';
 
 function assertForms(forms: readonly (readonly [string, string])[]): void {
   for (const [input, canonical] of forms) assert.equal(utf8Text(json(input)), canonical, input);
@@ -58,7 +59,7 @@ test('an error names the fault and its position', () => {
     ['"\\ud800"', 'unpaired surrogate in the string at line 1 column 1'],
     ['"\xff"', 'invalid UTF-8 in the string at line 1 column 1'],
   ] as const)
-    assert.throws(() => canonicalJson(bytesOf(input)), { message }, input);
+    assert.throws(() => canonical(bytesOf(input)), { message }, input);
 });
 
 test('nesting is limited to 128 levels', () => {
@@ -66,4 +67,12 @@ test('nesting is limited to 128 levels', () => {
   assertForms([[nested(DEPTH_MAX), nested(128)]]);
   for (const input of [nested(129), '{"a":'.repeat(100_000)])
     assert.throws(() => json(input), /more than 128 levels of nesting at line 1/);
+});
+
+test('a repeated name is found among few members and among many', () => {
+  for (const count of [2, 8, 9, 10, 5000]) {
+    const members = Array.from({ length: count }, (_, at) => `"${at}":${at}`);
+    const expected = members.with(0, '"0":{"a":2}').with(-1, `"${count - 1}":[]`);
+    assertForms([[`{${members},"0":{"a":1,"a":2},"${count - 1}":0,"${count - 1}":[]}`, `{${expected}}`]]);
+  }
 });

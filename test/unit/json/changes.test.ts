@@ -3,26 +3,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Text } from '../../../src/base/bytes.ts';
-import { mergePatched } from '../../../src/json/merge-patch.ts';
-import {
-  childrenOf,
-  depthOf,
-  memberOf,
-  numberAt,
-  rootOf,
-  stringAt,
-  textAt,
-  typeAt,
-} from '../../../src/json/spans.ts';
-import {
-  checkDepth,
-  DOCUMENT_BYTES_MAX,
-  insertion,
-  removal,
-  replacement,
-  spliced,
-} from '../../../src/json/splices.ts';
-import { json, matchesOf } from '../../support/json-text.ts';
+import { WorkBudget } from '../../../src/json/budget.ts';
+import { Outline } from '../../../src/json/outline.ts';
+import { childrenOf, depthOf, numberAt, rootOf, stringAt, typeAt } from '../../../src/json/spans.ts';
+import { checkDepth, DOCUMENT_BYTES_MAX, removal, replacement, spliced } from '../../../src/json/splices.ts';
+import { json, matchesOf, merged } from '../../support/json-text.ts';
 
 test('values are read in place', () => {
   const text = json(String.raw`[null,true,false,9007199254740993,2.0,1e30,"]\",[\\",[[]],{}]`);
@@ -45,27 +30,20 @@ test('values are read in place', () => {
 test('a member is found only by its whole name, and only in its own object', () => {
   const text = json(String.raw`{"ab":{"a":1},"a\"":"a","":2,"a":3}`);
   const member = (name: string): string | undefined => {
-    const child = memberOf(text, rootOf(text), json(name));
-    return child && utf8Text(textAt(text, child));
+    const [outline, budget] = [new Outline(text), new WorkBudget()];
+    const at = outline.find(0, json(name), budget);
+    const start = outline.valueAt(0, at, budget);
+    return at < 0 ? undefined : utf8Text(text.subarray(start, outline.endOf(start, budget)));
   };
   assert.deepEqual(['"a"', '""', '"a\\""', '"b"'].map(member), ['3', '2', '"a"', undefined]);
 });
 
-test('a splice within another one, and a repeated one, have no effect', () => {
-  const text = json('{"a":{"a":[1]},"b":[{"a":2},3]}');
-  assert.equal(utf8Text(spliced(text, matchesOf(text, '$..a').map(removal))), '{"b":[{},3]}');
-  assert.equal(utf8Text(spliced(text, matchesOf(text, '$.b[1,1,0]').map(removal))), '{"a":{"a":[1]},"b":[]}');
-});
-
-test('an element can be replaced while others are inserted around it', () => {
-  const text = json('[1]');
-  const [element] = childrenOf(text, rootOf(text));
-  const splices = [
-    insertion(rootOf(text), [json('4')]),
-    replacement(element!, json('3')),
-    insertion(rootOf(text), [json('1'), json('2')], element),
-  ];
-  assert.equal(utf8Text(spliced(text, splices)), '[1,2,3,4]');
+test('a removal takes one comma with it', () => {
+  const text = json('{"a":[1,2,3],"b":[1],"c":0}');
+  const without = (path: string): string => utf8Text(spliced(text, matchesOf(text, path).map(removal)));
+  assert.equal(without('$.*[0,2]'), '{"a":[2],"b":[],"c":0}');
+  assert.equal(without('$.a[1:]'), '{"a":[1],"b":[1],"c":0}');
+  assert.equal(without('$.*'), '{}');
 });
 
 test('a change is refused if the document would be too large or too deep', () => {
@@ -96,6 +74,6 @@ test('merge patches give the results of RFC 7396, appendix A', () => {
     ['[1,2]', '{"a":"b","c":null}', '{"a":"b"}'],
     ['{}', '{"a":{"bb":{"ccc":null}}}', '{"a":{"bb":{}}}'],
   ] as const)
-    assert.equal(utf8Text(mergePatched(json(target), json(patch))), result, `${target} ${patch}`);
-  assert.equal(utf8Text(mergePatched(undefined, json('{"a":null,"b":2.0}'))), '{"b":2.0}');
+    assert.equal(merged(json(target), json(patch)), result, `${target} ${patch}`);
+  assert.equal(merged(json('0'), json('{"a":null,"b":2.0}')), '{"b":2.0}');
 });

@@ -3,12 +3,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bytesOf, utf8Bytes, utf8Text } from '../../../src/base/bytes.ts';
-import { newPathBudget } from '../../../src/json/path.ts';
+import { Prng } from '../../../src/base/prng.ts';
+import { runToEnd } from '../../../src/base/steps.ts';
+import { WorkBudget } from '../../../src/json/budget.ts';
+import { Outline } from '../../../src/json/outline.ts';
 import { PATH_BYTES_MAX, PATH_NESTING_MAX, parsePath } from '../../../src/json/path-parser.ts';
 import { MATCHES_MAX } from '../../../src/json/path-selection.ts';
 import { json, matchesOf, selection } from '../../support/json-text.ts';
 
-const tooMuchWork = /need too much work; nothing was changed/;
+const tooMuchWork = /needs too much work.*; nothing was changed/;
+const pathOf = (source: string) => parsePath(utf8Bytes(source), new WorkBudget());
 
 function assertSelections(source: string, expected: Readonly<Record<string, string>>): void {
   for (const [path, matches] of Object.entries(expected))
@@ -36,7 +40,7 @@ test('a legacy path needs neither `$` nor its first dot', () => {
 
 test('a path reports its form', () => {
   const formOf = (source: string): string => {
-    const { isLegacy, isRoot, isDefinite, creates } = parsePath(utf8Bytes(source));
+    const { isLegacy, isRoot, isDefinite, creates } = pathOf(source);
     const parts = [
       isLegacy && 'legacy',
       isRoot && 'root',
@@ -57,11 +61,11 @@ test('a path reports its form', () => {
     '$[?@]': '',
   }))
     assert.equal(formOf(path), form, path);
-  const { parent } = parsePath(utf8Bytes('$.a[1].new')).creates!;
-  assert.deepEqual(parent.select(json('{"a":[0,{}]}'), newPathBudget()), [
+  const { parent } = pathOf('$.a[1].new').creates!;
+  assert.deepEqual(runToEnd(parent.select(new Outline(json('{"a":[0,{}]}')), new WorkBudget())), [
     { nameStart: 8, start: 8, end: 10, depth: 2 },
   ]);
-  assert.equal(parsePath(utf8Bytes('$..a')).creates?.parent.isDefinite, false);
+  assert.equal(pathOf('$..a').creates?.parent.isDefinite, false);
 });
 
 test('names may have punctuation, escapes and any script', () => {
@@ -161,7 +165,7 @@ test('an invalid path is refused with its position', () => {
     'a[0': 4,
   }))
     assert.throws(
-      () => parsePath(bytesOf(path)),
+      () => parsePath(bytesOf(path), new WorkBudget()),
       new RegExp(`invalid JSON path at position ${position}:`),
       path,
     );
@@ -176,10 +180,10 @@ test('the length and nesting of a path are limited', () => {
 });
 
 test('a definite path scans only up to the end of its match', () => {
-  const budget = newPathBudget();
+  const budget = new WorkBudget();
   const text = json(`{"a":{"b":[0,1,2,"${'x'.repeat(100_000)}"]}}`);
-  assert.equal(parsePath(utf8Bytes('$.a.b[2]')).select(text, budget).length, 1);
-  assert.ok(newPathBudget().left - budget.left < 1000);
+  assert.equal(matchesOf(text, '$.a.b[2]', budget).length, 1);
+  assert.ok(budget.spent < 1000);
 });
 
 test('a usual document of 1 MB can be searched', () => {
@@ -197,7 +201,7 @@ test('a usual document of 1 MB can be searched', () => {
   assert.equal(matchesOf(text, '$.products[?(@.name =~ "(?i)^product 1.$")]').length, 10);
 });
 
-test('the number and the total size of the matches are limited', () => {
+test('the number of matches is limited, also in filters', () => {
   assert.equal(matchesOf(json(arrayOf(MATCHES_MAX, () => 0)), '$[*]').length, MATCHES_MAX);
   assert.throws(
     () =>
@@ -207,7 +211,10 @@ test('the number and the total size of the matches are limited', () => {
       ),
     /more than 250000 values/,
   );
-  assert.throws(() => selection(`["${'x'.repeat(100_000)}"]`, `$[${'0,'.repeat(1000)}0]`), tooMuchWork);
+  const lists = (count: number): string => `$[?${Array(count).fill('$[0][*]').join('&&')}]`;
+  const text = json(`[${arrayOf(MATCHES_MAX, () => 0)}]`);
+  assert.equal(matchesOf(text, lists(2)).length, 1);
+  assert.throws(() => matchesOf(text, lists(4)), /more than 250000 values/);
 });
 
 test('paths whose work multiplies are refused', () => {
@@ -224,19 +231,20 @@ test('paths whose work multiplies are refused', () => {
   );
 });
 
-test('the paths of a command share one budget', () => {
-  const [path, text, budget] = [
-    parsePath(utf8Bytes('$')),
-    json(`"${'x'.repeat(1_000_000)}"`),
-    newPathBudget(),
-  ];
-  for (let count = 0; count < 30; count++) path.select(text, budget);
-  assert.throws(() => {
-    for (let count = 0; count < 30; count++) path.select(text, budget);
-  }, tooMuchWork);
-});
-
-test('a regular expression takes linear time, or is refused before it runs', () => {
+test('a regular expression is charged for the work that it does', () => {
+  const texts = json(
+    arrayOf(
+      20_000,
+      (at) => `Item ${at}: a ${at === 7 ? 'Mechanical' : 'compact'} keyboard that connects by USB`,
+    ),
+  );
+  const budget = new WorkBudget();
+  assert.equal(matchesOf(texts, matching('(?i)mechanical keyboard'), budget).length, 1);
+  assert.ok(budget.spent < 16 * texts.length, `${budget.spent / texts.length} units for each byte`);
+  // Each character of this text leads to a new state.
+  const random = new Prng(1);
+  const noise = JSON.stringify([Array.from({ length: 300_000 }, () => 'ab'[random.u32() & 1]).join('')]);
+  assert.throws(() => selection(noise, matching('a[ab]{30}c')), tooMuchWork);
   const subject = `["${'a'.repeat(10_000)}!"]`;
   assert.equal(selection(subject, matching('^(a+)+$')), '[]');
   assert.throws(() => selection(subject, matching('a[ab]{900}c')), tooMuchWork);
