@@ -10,10 +10,9 @@
  * marks the slot as stale. Anti-entropy rehashes a stale slot from storage, where it is one contiguous range.
  * Nothing is persisted, so every slot is stale after a start. See `docs/internals/anti-entropy.md`.
  *
- * To rehash a slot: `unmark` it, `begin`, `add` each row, and `end`. A concurrent write marks the slot again.
+ * To rehash a slot: `beginHashing`, add each row to a `SlotHash`, and `publish` that. The slot keeps its leaves and its
+ * mark until then, and stays marked if it was written meanwhile.
  */
-
-import { assert } from '../base/assert.ts';
 
 export const SLOT_BITS = 14;
 export const BUCKET_BITS = 4;
@@ -21,13 +20,18 @@ export const BUCKETS_PER_SLOT = 16;
 const slotCount = 1 << SLOT_BITS;
 const leafCount = slotCount * BUCKETS_PER_SLOT;
 
+/** A slot's mark: its leaves are current; the hash in progress will make them so; or that may have missed a write too. */
+const clean = 0;
+const hashing = 1;
+const written = 2;
+
 /** The slots in [`first`, `end`). */
 export interface SlotRange {
   readonly first: number;
   readonly end: number;
 }
 
-/** How recent a slot's hash must be. Times are those passed to `begin`. */
+/** How recent a slot's hash must be. Its time is `SlotHash.beganAt`. */
 export interface Freshness {
   /** A slot qualifies if it was hashed after this time, or at this time and not marked since. */
   readonly since: number;
@@ -43,47 +47,64 @@ export interface NodeHash {
   readonly b: number;
 }
 
+/** The leaves of a slot that is being hashed. */
+export class SlotHash {
+  readonly slot: number;
+  /** The time of `beginHashing`, before any row was read. */
+  readonly beganAt: number;
+  /** The rows are read in full and their checksums verified. */
+  readonly isVerified: boolean;
+  readonly leaves: Uint32Array = new Uint32Array(BUCKETS_PER_SLOT * 2);
+
+  constructor(slot: number, beganAt: number, isVerified: boolean) {
+    this.slot = slot;
+    this.beganAt = beganAt;
+    this.isVerified = isVerified;
+  }
+
+  /** Adds a row's hash. */
+  add(bucket: number, a: number, b: number): void {
+    this.leaves[bucket * 2] = this.leaves[bucket * 2]! + a;
+    this.leaves[bucket * 2 + 1] = this.leaves[bucket * 2 + 1]! + b;
+  }
+}
+
 export class MerkleForest {
   /** The sums `a` and `b` of each leaf, interleaved. */
   readonly #sums: Uint32Array = new Uint32Array(leafCount * 2);
   /** The same per slot, to speed up inner nodes. */
   readonly #slotSums: Uint32Array = new Uint32Array(slotCount * 2);
-  readonly #stale: Uint8Array = new Uint8Array(slotCount).fill(1);
-  /** When each slot was last hashed, as passed to `begin`. */
+  readonly #stale: Uint8Array = new Uint8Array(slotCount).fill(written);
+  /** When the published hash of each slot began. */
   readonly #hashedAt: Float64Array = new Float64Array(slotCount).fill(Number.NEGATIVE_INFINITY);
   /** Slots whose leaves may be nonzero; the others need no clearing. */
   readonly #filled: Uint8Array = new Uint8Array(slotCount);
   /** Slots whose rows were read in full and verified when last hashed. */
   readonly #verified: Uint8Array = new Uint8Array(slotCount);
-  /** The leaves of the slot being hashed. */
-  readonly #slotLeaves: Uint32Array = new Uint32Array(BUCKETS_PER_SLOT * 2);
-  #slot = -1;
-  #beganAt = 0;
-  #isVerified = true;
 
   /** Marks a slot as stale. The only call on the write path. */
   mark(slot: number): void {
-    this.#stale[slot] = 1;
+    this.#stale[slot] = written;
   }
 
   /** Marks the slots in [`first`, `end`) as stale. */
   markRange(first: number, end: number): void {
-    this.#stale.fill(1, first, end);
+    this.#stale.fill(written, first, end);
   }
 
-  /** Clears the stale marks before the slots are read. `begin` may follow much later. */
-  unmark({ first, end }: SlotRange): void {
-    this.#stale.fill(0, first, end);
+  /** Call this before the slots are read. It voids any `SlotHash` of theirs that is not published yet. */
+  beginHashing({ first, end }: SlotRange): void {
+    for (let slot = first; slot < end; slot++) if (this.#stale[slot] === written) this.#stale[slot] = hashing;
   }
 
   isMarked(slot: number): boolean {
-    return this.#stale[slot] === 1;
+    return this.#stale[slot] !== clean;
   }
 
   /** Returns true if any of the slots has been hashed and not written since. */
   hasUnmarked({ first, end }: SlotRange): boolean {
     for (let slot = first; slot < end; slot++) {
-      if (this.#stale[slot] === 0 && this.#hashedAt[slot]! >= 0) return true;
+      if (this.#stale[slot] === clean && this.#hashedAt[slot]! >= 0) return true;
     }
     return false;
   }
@@ -109,51 +130,34 @@ export class MerkleForest {
     for (let slot = first; slot < end; slot++) {
       const at = hashedAt[slot]!;
       // Within one millisecond, only the stale mark shows which came first.
-      const isRecent = at > since || ((at === since || at > unmarkedSince) && stale[slot] === 0);
+      const isRecent = at > since || ((at === since || at > unmarkedSince) && stale[slot] === clean);
       if ((isRecent && (!requireVerified || verified[slot] === 1)) === wanted) return slot;
     }
     return end;
   }
 
-  /**
-   * Starts hashing a slot that was unmarked at `now`, before its rows were read.
-   * @param isVerified the rows are read in full and their checksums verified
-   */
-  begin(slot: number, now: number, isVerified = true): void {
-    this.#slot = slot;
-    this.#beganAt = now;
-    this.#isVerified = isVerified;
-    this.#slotLeaves.fill(0);
-  }
-
-  /** Adds a row's hash to the slot being hashed. */
-  add(bucket: number, a: number, b: number): void {
-    this.#slotLeaves[bucket * 2] = this.#slotLeaves[bucket * 2]! + a;
-    this.#slotLeaves[bucket * 2 + 1] = this.#slotLeaves[bucket * 2 + 1]! + b;
-  }
-
-  /** Finishes the slot and publishes its hashes. */
-  end(): void {
-    assert(this.#slot >= 0, 'a slot is being hashed');
-    this.#sums.set(this.#slotLeaves, this.#slot * BUCKETS_PER_SLOT * 2);
-    this.#filled[this.#slot] = 1;
+  /** Replaces a slot's leaves, once all its rows have been added. */
+  publish({ slot, leaves, beganAt, isVerified }: SlotHash): void {
+    this.#sums.set(leaves, slot * BUCKETS_PER_SLOT * 2);
+    this.#filled[slot] = 1;
     let a = 0;
     let b = 0;
-    for (let at = 0; at < this.#slotLeaves.length; at += 2) {
-      a = (a + this.#slotLeaves[at]!) | 0;
-      b = (b + this.#slotLeaves[at + 1]!) | 0;
+    for (let at = 0; at < leaves.length; at += 2) {
+      a = (a + leaves[at]!) | 0;
+      b = (b + leaves[at + 1]!) | 0;
     }
-    this.#slotSums[this.#slot * 2] = a;
-    this.#slotSums[this.#slot * 2 + 1] = b;
-    this.#hashedAt[this.#slot] = this.#beganAt;
-    this.#verified[this.#slot] = this.#isVerified ? 1 : 0;
-    this.#slot = -1;
+    this.#slotSums[slot * 2] = a;
+    this.#slotSums[slot * 2 + 1] = b;
+    this.#hashedAt[slot] = beganAt;
+    this.#verified[slot] = isVerified ? 1 : 0;
+    if (this.#stale[slot] === hashing) this.#stale[slot] = clean;
   }
 
   /** Records a whole range of slots as hashed and empty. Most slots of a small data set are. */
   empty({ first, end }: SlotRange, now: number, isVerified: boolean): void {
     if (first >= end) return;
     for (let slot = first; slot < end; slot++) {
+      if (this.#stale[slot] === hashing) this.#stale[slot] = clean;
       if (this.#filled[slot] === 0) continue;
       this.#filled[slot] = 0;
       this.#sums.fill(0, slot * BUCKETS_PER_SLOT * 2, (slot + 1) * BUCKETS_PER_SLOT * 2);
@@ -161,11 +165,6 @@ export class MerkleForest {
     this.#slotSums.fill(0, first * 2, end * 2);
     this.#hashedAt.fill(now, first, end);
     this.#verified.fill(isVerified ? 1 : 0, first, end);
-  }
-
-  /** Abandons the slot being hashed. */
-  abandon(): void {
-    this.#slot = -1;
   }
 
   /** Returns the hash of `count` leaves, starting at `first`. */

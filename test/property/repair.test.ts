@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import * as fc from 'fast-check';
-import { MerkleForest } from '../../src/merkle/merkle-forest.ts';
+import { MerkleForest, SlotHash } from '../../src/merkle/merkle-forest.ts';
 import { RowHash } from '../../src/merkle/row-hash.ts';
 import { rowKeyOf } from '../../src/rows/key.ts';
 import { mergeRows } from '../../src/rows/merge.ts';
@@ -112,14 +112,14 @@ describe('the Merkle forest', () => {
         (rows, which) => {
           const sumOf = (some: readonly (readonly [string, number])[]): string => {
             const forest = new MerkleForest();
-            forest.begin(5, 0);
+            const sum = new SlotHash(5, 0, true);
             for (const [key, ms] of some) {
               const rowKey = rowKeyOf(key);
               hash.key(rowKey);
               hash.timestamp(rowOf(rowKey, ms, 'x'), 2);
-              forest.add(hash.bucket, hash.a, hash.b);
+              sum.add(hash.bucket, hash.a, hash.b);
             }
-            forest.end();
+            forest.publish(sum);
             const { a, b } = forest.sum(5 * 16, 16);
             return `${a} ${b}`;
           };

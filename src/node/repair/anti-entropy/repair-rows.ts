@@ -3,15 +3,21 @@
  * merges rows from peers.
  *
  * Urgent scans run before background scans. One page is read at a time, and the throttle is checked between
- * pages. A scan reads runs of adjacent slots. A run that has begun finishes before any other scan's, because
- * the hash forest has only one accumulator.
+ * pages. A page covers a run of adjacent slots. If it ends inside a slot, that slot's hash is paused, and the next scan
+ * that needs the slot resumes it. A deadline therefore loses no work, and other scans can pass a large slot.
  */
 
 import { CodedError, caughtOr } from '../../../base/errors.ts';
 import type { Freshness, MerkleForest, NodeHash, SlotRange } from '../../../merkle/merkle-forest.ts';
-import { BUCKETS_PER_SLOT } from '../../../merkle/merkle-forest.ts';
+import { BUCKETS_PER_SLOT, SlotHash } from '../../../merkle/merkle-forest.ts';
 import { RowHash } from '../../../merkle/row-hash.ts';
-import { isPageFull, PAGE_BYTES, type Storage, type StorageEntry } from '../../../ports/storage.ts';
+import {
+  isPageFull,
+  PAGE_BYTES,
+  type RangeQuery,
+  type Storage,
+  type StorageEntry,
+} from '../../../ports/storage.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { peekStored } from '../../../replica/stored-bytes.ts';
 import { SLOT_COUNT } from '../../../ring/slots.ts';
@@ -19,7 +25,7 @@ import type { Table } from '../../../ring/table.ts';
 import { type RowKey, rowKeySlot, slotStart } from '../../../rows/key.ts';
 import { isRowIntact, ROW_HEADER_BYTES, type Row, rowTimestamp, type Timestamp } from '../../../rows/row.ts';
 import { isTooFarAhead, observeTimestamp, timestampNow } from '../../cluster/identity/timestamps.ts';
-import type { Budget, Throttle } from '../../runtime/throttle.ts';
+import type { Throttle } from '../../runtime/throttle.ts';
 import { ROWS_BYTES_MAX } from './codec.ts';
 import type { RepairContext } from './dependencies.ts';
 import type { LocalRows, PageDone, RowCallback, ScanOptions, StepDone } from './ports.ts';
@@ -44,27 +50,16 @@ const scrubIntervals = 4;
 const damagedMax = 1000;
 
 interface QueuedScan {
-  readonly slots: readonly SlotRange[];
   readonly scan: ScanOptions;
-  /** Leaves to visit; undefined for a scan that only hashes. */
-  readonly leaves: ReadonlySet<number> | undefined;
-  readonly visit: RowCallback | undefined;
+  /** Reads the next page, or finishes the scan. */
+  readonly step: (queued: QueuedScan) => void;
   readonly done: StepDone;
-  /** The index of the current slot range, and the next slot to scan if it lies in that range. */
-  range: number;
-  slot: number;
 }
 
-/** A run of adjacent slots being scanned. */
-interface Run {
-  /** Only timestamps are needed, so values are neither visited nor verified. */
-  readonly headsOnly: boolean;
-  readonly queued: QueuedScan;
-  readonly first: number;
-  readonly end: number;
-  readonly beganAt: number;
-  slot: number;
-  from: RowKey;
+/** The hash of a slot's rows before the key `from`. */
+interface PausedHash {
+  readonly sum: SlotHash;
+  readonly from: RowKey;
 }
 
 export interface RepairRowsOptions {
@@ -96,9 +91,10 @@ export class RepairRows implements LocalRows {
   readonly #receivedFrom: Map<NodeId, Uint32Array> = new Map();
   #queue: QueuedScan[] = [];
   readonly #copier: RowCopier;
-  #run: Run | undefined = undefined;
+  readonly #paused: Map<number, PausedHash> = new Map();
   #runSlotsMax = runSlotsMin;
-  #reading = false;
+  /** The scan whose page is being read. */
+  #reading: QueuedScan | undefined = undefined;
   #pumping = false;
   /** Rows read for comparisons. */
   rowsRead = 0;
@@ -188,13 +184,34 @@ export class RepairRows implements LocalRows {
     this.#markStaleLeaves(slots);
     const freshness = this.#freshness(scan);
     if (slots.every((range) => this.#forest.nextStale(range, freshness) === range.end)) done(undefined);
-    else this.#add({ slots, scan, leaves: undefined, visit: undefined, done, range: 0, slot: 0 });
+    else {
+      const pending = slots.toReversed();
+      this.#add({ scan, done, step: (queued) => this.#hashNext(queued, pending) });
+    }
   }
 
   collect(leaves: readonly number[], scan: ScanOptions, visit: RowCallback, done: StepDone): void {
-    const slots = slotsOfNodes(leaves);
-    this.#markStaleLeaves(slots);
-    this.#add({ slots, scan, leaves: new Set(leaves), visit, done, range: 0, slot: 0 });
+    const wanted = new Set(leaves);
+    const pending = slotsOfNodes(leaves)
+      .map(({ first, end }) => ({ from: slotStart(first), to: slotStart(end) }))
+      .reverse();
+    const step = (queued: QueuedScan): void => {
+      const next = pending.pop();
+      if (next === undefined) {
+        this.#finish(queued, undefined);
+        return;
+      }
+      this.#readPage(queued, next, (entries, rest) => {
+        for (const { key, value } of entries) {
+          const state = this.#hashRow(key, value, true);
+          const leaf = rowKeySlot(key) * BUCKETS_PER_SLOT + this.#hash.bucket;
+          if (state === 'gone' || !wanted.has(leaf)) continue;
+          visit(leaf, this.#hash, key, state === 'intact' ? value : undefined);
+        }
+        if (rest !== undefined) pending.push({ from: rest, to: next.to });
+      });
+    };
+    this.#add({ scan, step, done });
   }
 
   /** Returns the conditions under which a slot's cached leaves may be used. */
@@ -242,7 +259,7 @@ export class RepairRows implements LocalRows {
   tick(now: number): void {
     if (this.isQuiet) return;
     for (const queued of this.#queue.filter(({ scan }) => now >= scan.until)) {
-      if (this.#run?.queued !== queued) this.#finish(queued, scanTimeoutError());
+      if (this.#reading !== queued) this.#finish(queued, scanTimeoutError());
     }
     this.#pump();
   }
@@ -254,132 +271,115 @@ export class RepairRows implements LocalRows {
   #pump(): void {
     if (this.#pumping) return;
     this.#pumping = true;
-    while (!this.#reading && this.#step());
+    while (this.#reading === undefined && this.#step());
     this.#pumping = false;
     this.throttle.release();
   }
 
   #step(): boolean {
     const urgent = this.#queue.some(({ scan }) => scan.urgent);
-    const budget = this.throttle.time(urgent);
-    if (this.#queue.length === 0 || !budget.isOpen) return false;
-    const run = this.#run ?? this.#nextRun(this.#queue.find(({ scan }) => scan.urgent === urgent)!);
-    if (run !== undefined) this.#readPage(run, budget);
+    const queued = this.#queue.find(({ scan }) => scan.urgent === urgent);
+    if (queued === undefined || !this.throttle.time(urgent).isOpen) return false;
+    queued.step(queued);
     return true;
   }
 
-  /** Begins a scan's next run of slots. If there is none, finishes the scan and returns undefined. */
-  #nextRun(queued: QueuedScan): Run | undefined {
-    const { scan } = queued;
-    const freshness = this.#freshness(scan);
-    const first = this.#nextSlot(queued, freshness);
-    if (first === undefined) {
-      this.#finish(queued, undefined);
-      return undefined;
-    }
-    const endMax = Math.min(first + this.#runSlotsMax, queued.slots[queued.range]!.end);
-    const forest = this.#forest;
-    const end = queued.leaves === undefined ? forest.nextFresh({ first, end: endMax }, freshness) : endMax;
-    // Unchanged rows are read whole, since the purpose of rereading them is to detect damage.
-    const headsOnly =
-      queued.visit === undefined && !scan.readsFullRows && !forest.hasUnmarked({ first, end });
-    // Clear the marks before reading, so that a concurrent write sets them again.
-    forest.unmark({ first, end });
-    queued.slot = end;
-    const beganAt = this.now();
-    this.#run = { queued, first, end, beganAt, slot: first, from: slotStart(first), headsOnly };
-    this.#forest.begin(first, beganAt, !headsOnly);
-    return this.#run;
-  }
-
-  /**
-   * Advances `queued.range` to the scan's next slot to scan and returns that slot, or undefined if there is none.
-   */
-  #nextSlot(queued: QueuedScan, freshness: Freshness): number | undefined {
-    for (; queued.range < queued.slots.length; queued.range++) {
-      const { first, end } = queued.slots[queued.range]!;
-      const from = Math.max(first, queued.slot);
-      const slot =
-        queued.leaves === undefined ? this.#forest.nextStale({ first: from, end }, freshness) : from;
-      if (slot < end) return slot;
-    }
-    return undefined;
-  }
-
-  #readPage(run: Run, budget: Budget): void {
-    this.#reading = true;
+  /** @param read receives the page, and the key at which the range continues if the page is full */
+  #readPage(
+    queued: QueuedScan,
+    range: Pick<RangeQuery, 'from' | 'to' | 'headsOnly'>,
+    read: (entries: readonly StorageEntry[], rest: RowKey | undefined) => void,
+  ): void {
     const requestedAt = this.now();
-    const { from, end, headsOnly } = run;
-    const query = { from, to: slotStart(end), limit: pageEntries, bytesMax: PAGE_BYTES, headsOnly };
+    if (requestedAt >= queued.scan.until) {
+      this.#finish(queued, scanTimeoutError());
+      return;
+    }
+    this.#reading = queued;
+    const query = { ...range, limit: pageEntries, bytesMax: PAGE_BYTES };
     this.#storage.range(query, (error, entries) => {
-      this.#reading = false;
-      const began = this.now();
-      let failure = error;
-      if (failure === undefined) {
-        this.#hashPage(run, entries, isPageFull(query, entries));
-        budget.spend(this.now() - requestedAt + entries.length * rowCostMs, entries.length);
-        if (this.#run === run && began >= run.queued.scan.until) failure = scanTimeoutError();
+      if (error !== undefined) this.#finish(queued, error);
+      else {
+        this.rowsRead += entries.length;
+        read(entries, isPageFull(query, entries) ? `${entries.at(-1)!.key}\x00` : undefined);
+        const ms = this.now() - requestedAt + entries.length * rowCostMs;
+        this.throttle.time(queued.scan.urgent).spend(ms, entries.length);
       }
-      if (failure !== undefined) this.#abortRun(run, failure);
+      this.#reading = undefined;
       this.#pump();
     });
   }
 
-  #abortRun(run: Run, error: CodedError): void {
-    if (this.#run === run) {
-      this.#forest.abandon();
-      this.#forest.markRange(run.slot, run.end);
-      this.#run = undefined;
-    }
-    this.#finish(run.queued, error);
-  }
-
-  #hashPage(run: Run, entries: readonly StorageEntry[], isFull: boolean): void {
-    this.rowsRead += entries.length;
-    for (const { key, value } of entries) {
-      this.#advanceTo(run, rowKeySlot(key));
-      this.#hashRow(run, key, value);
-    }
-    if (isFull) {
-      run.from = `${entries.at(-1)!.key}\x00`;
-      this.#runSlotsMax = runSlotsMin;
+  /** Hashes a page from the first stale slot on. @param pending the slots left to check, in descending order */
+  #hashNext(queued: QueuedScan, pending: SlotRange[]): void {
+    const freshness = this.#freshness(queued.scan);
+    for (let range = pending.pop(); range !== undefined; range = pending.pop()) {
+      const first = this.#forest.nextStale(range, freshness);
+      const { end } = range;
+      if (first === end) continue;
+      const endMax = Math.min(first + this.#runSlotsMax, end);
+      const run = { first, end: this.#forest.nextFresh({ first, end: endMax }, freshness) };
+      this.#hashPage(queued, run, (slot) => pending.push({ first: slot, end }));
       return;
     }
-    const wasLongest = run.end - run.first === this.#runSlotsMax && run.from === slotStart(run.first);
-    if (wasLongest && entries.length < pageEntries / 4) {
-      this.#runSlotsMax = Math.min(2 * this.#runSlotsMax, SLOT_COUNT);
-    }
-    this.#advanceTo(run, run.end);
-    this.#run = undefined;
+    this.#finish(queued, undefined);
   }
 
-  /** Completes the leaves of all slots before `slot`. */
-  #advanceTo(run: Run, slot: number): void {
-    if (run.slot >= slot) return;
-    this.#forest.end();
-    this.#forest.empty({ first: run.slot + 1, end: slot }, run.beganAt, !run.headsOnly);
-    run.slot = slot;
-    if (slot < run.end) this.#forest.begin(slot, run.beganAt, !run.headsOnly);
+  /** @param proceed receives the first slot that may still be stale */
+  #hashPage(queued: QueuedScan, { first, end }: SlotRange, proceed: (slot: number) => void): void {
+    const forest = this.#forest;
+    const { readsFullRows } = queued.scan;
+    if (readsFullRows && this.#paused.get(first)?.sum.isVerified === false) this.#paused.delete(first);
+    const resumed = this.#paused.get(first);
+    for (const slot of this.#paused.keys()) if (slot > first) end = Math.min(end, slot);
+    // Unchanged rows are read whole, since the purpose of rereading them is to detect damage.
+    const needsFullRows = readsFullRows || forest.hasUnmarked({ first, end });
+    const isVerified = needsFullRows || resumed?.sum.isVerified === true;
+    if (isVerified !== needsFullRows) end = first + 1;
+    forest.beginHashing({ first: resumed === undefined ? first : first + 1, end });
+    const beganAt = this.now();
+    const range = { from: resumed?.from ?? slotStart(first), to: slotStart(end), headsOnly: !isVerified };
+    this.#readPage(queued, range, (entries, rest) => {
+      this.#paused.delete(first);
+      let sum = resumed?.sum ?? new SlotHash(first, beganAt, isVerified);
+      const advanceTo = (slot: number): void => {
+        forest.publish(sum);
+        forest.empty({ first: sum.slot + 1, end: slot }, beganAt, isVerified);
+        sum = new SlotHash(slot, beganAt, isVerified);
+      };
+      const hash = this.#hash;
+      for (const { key, value } of entries) {
+        if (rowKeySlot(key) > sum.slot) advanceTo(rowKeySlot(key));
+        if (this.#hashRow(key, value, isVerified) !== 'gone') sum.add(hash.bucket, hash.a, hash.b);
+      }
+      if (rest === undefined) {
+        advanceTo(end);
+        if (end - first === this.#runSlotsMax && entries.length < pageEntries / 4)
+          this.#runSlotsMax = Math.min(2 * this.#runSlotsMax, SLOT_COUNT);
+      } else {
+        this.#paused.set(sum.slot, { sum, from: rest });
+        this.#runSlotsMax = runSlotsMin;
+      }
+      // A slot that fills whole pages may take minutes, so the other scans go first.
+      if (sum.slot === first) this.#queue = [...this.#queue.filter((other) => other !== queued), queued];
+      // A resumed hash may have begun too early for this scan, so its slot is checked again.
+      proceed(resumed === undefined ? sum.slot : first);
+    });
   }
 
-  #hashRow(run: Run, rowKey: RowKey, value: Uint8Array): void {
+  /** Hashes a row into `#hash`, unless it is flushed or collected. @param isWhole `value` is more than the row's head */
+  #hashRow(rowKey: RowKey, value: Uint8Array, isWhole: boolean): 'intact' | 'damaged' | 'gone' {
     const hash = this.#hash;
     hash.key(rowKey);
-    let row: Row | undefined = value;
-    const isChecked = this.#storage.durable && !run.headsOnly;
+    const isChecked = this.#storage.durable && isWhole;
     if (value.length < ROW_HEADER_BYTES || (isChecked && !isRowIntact(rowKey, value))) {
       hash.damaged(this.#seed);
-      row = undefined;
       if (this.#damaged.size < damagedMax) this.#damaged.add(rowKey);
-    } else {
-      if (this.#context.replica.isGone(rowKey, value)) return;
-      hash.timestamp(value, timestampOffset);
+      return 'damaged';
     }
-    const { bucket } = hash;
-    this.#forest.add(bucket, hash.a, hash.b);
-    const { queued } = run;
-    const leaf = run.slot * BUCKETS_PER_SLOT + bucket;
-    if (queued.visit !== undefined && queued.leaves!.has(leaf)) queued.visit(leaf, hash, rowKey, row);
+    if (this.#context.replica.isGone(rowKey, value)) return 'gone';
+    hash.timestamp(value, timestampOffset);
+    return 'intact';
   }
 
   page(partition: number, after: RowKey, bytesMax: number, urgent: boolean, done: PageDone): void {

@@ -157,15 +157,17 @@ describe('hashing Merkle leaves', () => {
     const storage = new HeldStorage();
     const pair = pairOn(storage);
     pair.a.put('key', 1);
-    hashSlot(pair.a);
+    const held: (() => void)[] = [];
+    storage.held = held;
+    for (const first of [slot - 1, slot])
+      pair.a.rows.refresh([{ first, end: first + 1 }], scanOptions(pair.a), () => undefined);
     storage.automatic = false;
     const rowKey = rowKeyOf('key');
     pair.a.replica.merge(rowKey, rowOf(rowKey, 2, 'lost'), undefined);
     pair.pump();
-    // Meanwhile, a session that has descended below the roots reads the slot.
-    const leaves = Array.from({ length: 16 }, (_, bucket) => slot * 16 + bucket);
-    const ignored = (): void => undefined;
-    pair.a.rows.collect(leaves, scanOptions(pair.a), ignored, ignored);
+    // Meanwhile, a scan that was queued earlier reads the slot.
+    storage.held = undefined;
+    for (const release of held) release();
     assert.equal(pair.a.forest.isMarked(slot), false);
     storage.complete(new CodedError('storage-full', 'fail', 'full'));
     assert.equal(pair.a.forest.isMarked(slot), true);
@@ -218,6 +220,7 @@ describe('hashing Merkle leaves', () => {
     );
     pair.a.nowMs += 20;
     for (const release of storage.held.splice(0)) release();
+    pair.a.advance(5);
     assert.equal(result?.code, 'deadline-exceeded');
     assert.equal(pair.a.forest.isMarked(slot), true);
     storage.held = undefined;
@@ -265,6 +268,84 @@ describe('hashing Merkle leaves', () => {
     for (let ms = 0; ms < 1000; ms += 5) pair.a.advance(5);
     assert.equal(done, true);
   });
+});
+
+describe('hashing a large slot', () => {
+  const count = 5000;
+
+  /** Returns a side with `count` rows in the key's slot, whose pages are read only by `readPage`. */
+  function largeSlot(): { pair: Pair; a: Side; storage: HeldStorage; readPage: () => void } {
+    const keys = Array.from({ length: count }, (_, i) => rowKeyOf(`{key}${i}`));
+    const rows = new Map(keys.map((key) => [key, rowOf(key, 1, 'v')]));
+    const storage = new HeldStorage(rows);
+    const pair = new Pair({ storages: [storage, new ManualStorage(true, rows)] });
+    storage.held = [];
+    const readPage = (): void => {
+      pair.a.advance(5);
+      storage.held!.shift()?.();
+    };
+    return { pair, a: pair.a, storage, readPage };
+  }
+
+  /** Starts a refresh of one slot. The result gets a code when it ends. */
+  function refresh(side: Side, first: number, more: Partial<ScanOptions> = {}): { code?: string } {
+    const result: { code?: string } = {};
+    side.rows.refresh([{ first, end: first + 1 }], scanOptions(side, more), (error) => {
+      result.code = error?.code ?? 'done';
+    });
+    return result;
+  }
+
+  it('reads each row once, although every deadline is shorter than the hashing', () => {
+    const { pair, a, readPage } = largeSlot();
+    const since = a.nowMs - 1;
+    const codes: string[] = [];
+    while (codes.at(-1) !== 'done' && codes.length < 20) {
+      const result = refresh(a, slot, { since, until: a.nowMs + 8 });
+      while (result.code === undefined) readPage();
+      codes.push(result.code);
+    }
+    assert.equal(codes[0], 'deadline-exceeded');
+    assert.equal(codes.at(-1), 'done');
+    assert.equal(a.rows.rowsRead, count);
+    assert.equal(hashSlot(a), hashSlot(pair.b));
+  });
+
+  it('lets the scan of another slot pass, and shares its work with a scan of the same slot', () => {
+    const { a, readPage } = largeSlot();
+    const [first, second, other] = [refresh(a, slot), refresh(a, slot), refresh(a, slot + 1)];
+    while (other.code === undefined) readPage();
+    assert.deepEqual([first.code, second.code], [undefined, undefined]);
+    while (first.code === undefined || second.code === undefined) readPage();
+    assert.equal(a.rows.rowsRead, count);
+  });
+
+  it('does not take the former leaves for fresh meanwhile', () => {
+    const { a, readPage } = largeSlot();
+    for (const first = refresh(a, slot); first.code === undefined;) readPage();
+    a.put('{key}0', 2);
+    refresh(a, slot);
+    readPage();
+    assert.equal(refresh(a, slot).code, undefined);
+  });
+
+  for (const change of ['a write', 'damage']) {
+    it(`finds ${change} among the rows that an earlier scan has hashed before its deadline`, () => {
+      const { pair, a, storage, readPage } = largeSlot();
+      const first = refresh(a, slot, { readsFullRows: change === 'a write', until: a.nowMs + 8 });
+      while (first.code === undefined) readPage();
+      storage.held = undefined;
+      if (change === 'a write') {
+        for (const side of [a, pair.b]) side.put('{key}0', 2);
+        assert.equal(hashSlot(a), hashSlot(pair.b));
+      } else {
+        const rowKey = rowKeyOf('{key}0');
+        storage.entries.set(rowKey, storage.entries.get(rowKey)!.with(-1, 0));
+        hashSlot(a);
+        assert.equal(a.rows.takeDamaged(), rowKey);
+      }
+    });
+  }
 });
 
 describe('rows that are rebalanced', () => {
