@@ -108,10 +108,17 @@ export const NODE_THRESHOLDS: Thresholds = {
     ROWS_BYTES_MAX: [1, 300],
     PAGE_BYTES_MAX: [1, 300],
   },
+  // No peer speaks this version, so all use the messages without key ranges.
+  'wire/repair-messages.ts': { PROTOCOL_VERSION_REPAIR_RANGES: [255] },
   'node/repair/anti-entropy/exchange.ts': { fetchKeysMax: [1, 3] },
   'node/repair/anti-entropy/peer-state.ts': { rangeMax: [4, 16], soonMax: [1, 3] },
   'node/repair/anti-entropy/repair-handler.ts': { onDemandPartitionsMax: [1, 3] },
-  'node/repair/anti-entropy/repair-rows.ts': { pageEntries: [1, 5], runSlotsMin: [3, 16], damagedMax: [1] },
+  'node/repair/anti-entropy/repair-rows.ts': {
+    pageEntries: [1, 5],
+    rangePagesMax: [1, 2],
+    runSlotsMin: [3, 16],
+    damagedMax: [1],
+  },
   'node/repair/anti-entropy/row-copier.ts': { entriesMax: [1, 3] },
   'node/repair/rebalancing/orphaned-rows.ts': { cleanupsMax: [1], pageEntries: [1, 3] },
   'node/repair/recovery/rebuild.ts': { COMPARISONS_MAX: [2, 4] },

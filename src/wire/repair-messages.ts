@@ -9,7 +9,7 @@
  * and the maximum age of cached leaves.
  */
 
-import type { ByteReader, ByteWriter } from '../base/bytes.ts';
+import type { ByteReader, ByteString, ByteWriter } from '../base/bytes.ts';
 
 export const REPAIR_ROOTS = 40;
 export const REPAIR_ROOTS_REPLY = 41;
@@ -21,6 +21,15 @@ export const REPAIR_FETCH = 46;
 export const REPAIR_ROWS = 47;
 export const REPAIR_PUSH = 48;
 export const REPAIR_PUSHED = 49;
+
+/** The first protocol version with `RepairHeader.range`. */
+export const PROTOCOL_VERSION_REPAIR_RANGES = 11;
+
+/** The row keys in [`from`, `to`). */
+export interface KeyRange {
+  readonly from: ByteString;
+  readonly to: ByteString;
+}
 
 /** The header of every request. */
 export interface RepairHeader {
@@ -37,20 +46,30 @@ export interface RepairHeader {
   readonly salt: number;
   /** Maximum age of a cached leaf. */
   readonly ageMs: number;
+  /**
+   * Limits ENTRIES or FETCH to these keys of its buckets. The responder may end the range earlier, so the body of its
+   * reply begins with the key at which it did.
+   */
+  readonly range?: KeyRange | undefined;
 }
 
 const flagExact = 1;
 const flagUrgent = 2;
 const flagRescan = 4;
+const flagRange = 8;
 const ageMax = 0xffff_ffff;
 
 /** Begins a request's body. Bodies are blobs, so that an obsolete one can be skipped. */
 export function writeRepairHeader(writer: ByteWriter, header: RepairHeader): void {
+  const { exact, urgent, rescan, range } = header;
   writer.u8(
-    (header.exact ? flagExact : 0) | (header.urgent ? flagUrgent : 0) | (header.rescan ? flagRescan : 0),
+    (exact ? flagExact : 0) | (urgent ? flagUrgent : 0) | (rescan ? flagRescan : 0) | (range ? flagRange : 0),
   );
   writer.u16(header.salt);
   writer.u32(Math.max(0, Math.min(ageMax, Math.floor(header.ageMs))));
+  if (range === undefined) return;
+  writer.text(range.from);
+  writer.text(range.to);
 }
 
 export function readRepairHeader(reader: ByteReader): RepairHeader {
@@ -62,6 +81,7 @@ export function readRepairHeader(reader: ByteReader): RepairHeader {
     rescan: (flags & flagRescan) !== 0,
     salt,
     ageMs: reader.u32(),
+    range: flags & flagRange ? { from: reader.text(), to: reader.text() } : undefined,
   };
 }
 

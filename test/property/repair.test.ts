@@ -43,24 +43,31 @@ function mergedRows(
 describe('anti-entropy sessions', () => {
   it('bring two stores to the merged version of each row in one session, and send only the rows that differ', async () => {
     await fc.assert(
-      fc.property(rowsOfSide, rowsOfSide, partitionCount, fc.boolean(), (ofA, ofB, count, exact) => {
-        const pair = new Pair({ partitionCount: exact ? 1 : count });
-        for (const { key, ms, dead } of ofA) pair.a.put(key, ms, dead ? null : undefined);
-        for (const { key, ms, dead } of ofB) pair.b.put(key, ms, dead ? null : undefined);
-        const before = [pair.held(pair.a), pair.held(pair.b)] as const;
-        const { error, outcomes } = pair.compare(pair.a, { exact });
-        assert.equal(error, undefined);
-        const expected = new Map([...mergedRows(ofA, ofB)].sort(([x], [y]) => (x < y ? -1 : 1)));
-        const asText = new Map([...expected].map(([key, row]) => [key, [...row].join()]));
-        assert.deepEqual(pair.held(pair.a), asText);
-        assert.deepEqual(pair.held(pair.b), asText);
-        const sum = totals(outcomes);
-        const lacking = (held: ReadonlyMap<string, string>): number =>
-          [...asText].filter(([key, row]) => !isSameTimestamp(held.get(key), row)).length;
-        assert.equal(sum.taken, lacking(before[0]));
-        assert.equal(sum.sent, lacking(before[1]));
-        assert.equal(totals(pair.compare(pair.b, { exact }).outcomes).equal, pair.table.partitionCount);
-      }),
+      fc.property(
+        rowsOfSide,
+        rowsOfSide,
+        partitionCount,
+        fc.boolean(),
+        fc.boolean(),
+        (ofA, ofB, count, exact, takesRanges) => {
+          const pair = new Pair({ partitionCount: exact ? 1 : count });
+          for (const { key, ms, dead } of ofA) pair.a.put(key, ms, dead ? null : undefined);
+          for (const { key, ms, dead } of ofB) pair.b.put(key, ms, dead ? null : undefined);
+          const before = [pair.held(pair.a), pair.held(pair.b)] as const;
+          const { error, outcomes } = pair.compare(pair.a, { exact, takesRanges });
+          assert.equal(error, undefined);
+          const expected = new Map([...mergedRows(ofA, ofB)].sort(([x], [y]) => (x < y ? -1 : 1)));
+          const asText = new Map([...expected].map(([key, row]) => [key, [...row].join()]));
+          assert.deepEqual(pair.held(pair.a), asText);
+          assert.deepEqual(pair.held(pair.b), asText);
+          const sum = totals(outcomes);
+          const lacking = (held: ReadonlyMap<string, string>): number =>
+            [...asText].filter(([key, row]) => !isSameTimestamp(held.get(key), row)).length;
+          assert.equal(sum.taken, lacking(before[0]));
+          assert.equal(sum.sent, lacking(before[1]));
+          assert.equal(totals(pair.compare(pair.b, { exact }).outcomes).equal, pair.table.partitionCount);
+        },
+      ),
       { numRuns: 60 },
     );
   });

@@ -180,6 +180,7 @@ export class Pair {
       salt?: number;
       isPushOnly?: boolean;
       moves?: boolean;
+      takesRanges?: boolean;
     } = {},
   ): Comparison {
     const to = from === this.a ? this.b : this.a;
@@ -196,6 +197,7 @@ export class Pair {
         rescan: options.rescan ?? false,
         isPushOnly: options.isPushOnly ?? false,
         moves: options.moves ?? false,
+        takesRanges: options.takesRanges ?? true,
         salt: options.salt ?? this.#prng.u32() & 0xffff,
         scanTimeoutMs: 30_000,
         local: from.rows,

@@ -7,9 +7,10 @@ import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import type { NodeHash } from '../../../merkle/merkle-forest.ts';
 import { foldTime, type RowHash } from '../../../merkle/row-hash.ts';
-import { isRowKey, type RowKey } from '../../../rows/key.ts';
+import { isRowKey, META_PREFIX, type RowKey } from '../../../rows/key.ts';
 import { isRowIntact, type Row, TIMESTAMP_BYTES, type Timestamp } from '../../../rows/row.ts';
 import {
+  type KeyRange,
   readAscending,
   readShortHash,
   writeAscending,
@@ -17,7 +18,7 @@ import {
 } from '../../../wire/repair-messages.ts';
 import { isLeaf, type ShortHasher, type TreeNode } from './tree.ts';
 
-/** Maximum entries that one side lists for a bucket or a part of one. */
+/** Maximum entries that one side lists for a key range, or without one for a bucket or a part of one. */
 export const ENTRIES_MAX = 8192;
 /** Maximum buckets per message. */
 export const BUCKETS_MAX = 64;
@@ -31,6 +32,8 @@ export const PARTS_LOG_MAX = 16;
 export const ROWS_BYTES_MAX: number = 256 * 1024;
 /** The same limit for a bulk copy. It is smaller, so that both sides serve clients between pages. */
 export const PAGE_BYTES_MAX: number = 64 * 1024;
+
+export const ALL_KEYS: KeyRange = { from: '', to: META_PREFIX };
 
 /** Replaces the bucket count to request all rows of a partition after a given key. */
 export const FETCH_ALL = 0xffff;

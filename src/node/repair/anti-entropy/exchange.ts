@@ -4,16 +4,23 @@
  *
  * A row at or below the higher of the two horizons that only the replica with the lower horizon holds is not
  * transferred. The other replica has deleted and collected it, so it is deleted here too.
+ *
+ * Buckets are compared in key order, one range at a time, so that a large slot costs linear time. This node ends the
+ * range when its list is full, and the peer may end it earlier. Both sides have seen all their rows before that end, and
+ * neither infers anything about a row beyond it. A peer that takes no ranges gets fewer buckets, or parts of one by hash,
+ * and each such message rereads the whole slot.
  */
 
+import { assert } from '../../../base/assert.ts';
 import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { CodedError } from '../../../base/errors.ts';
 import { RowHash } from '../../../merkle/row-hash.ts';
-import { type RowKey, rowKeySlot } from '../../../rows/key.ts';
+import { type RowKey, rowKeySlot, slotStart } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
 import { compareTimestamps, rowTimestamp, timestampTime } from '../../../rows/row.ts';
 import { isDerivedTimestamp } from '../../../rows/siblings.ts';
 import {
+  type KeyRange,
   REPAIR_ENTRIES,
   REPAIR_FETCH,
   REPAIR_PUSH,
@@ -22,6 +29,7 @@ import {
 } from '../../../wire/repair-messages.ts';
 import type { BucketDiff, BucketPart, FetchAll, VersionHash } from './codec.ts';
 import {
+  ALL_KEYS,
   BUCKETS_MAX,
   ENTRIES_MAX,
   FAR_BUCKETS_MAX,
@@ -39,9 +47,9 @@ import {
 } from './codec.ts';
 import type { PartitionOutcome, RepairSessionOptions } from './outcome.ts';
 import type { ScanOptions } from './ports.ts';
-import { ascending, isInPart, LEAF_COUNT, partitionOfLeaf, type ShortHasher } from './tree.ts';
+import { ascending, isInPart, LEAF_COUNT, partitionOfLeaf, type ShortHasher, slotsOfNode } from './tree.ts';
 
-/** Maximum short key hashes per FETCH. */
+/** Maximum short key hashes per FETCH without a key range. */
 const fetchKeysMax = 2048;
 /** An oversized bucket is split into 2^partsStep parts, recursively if necessary. */
 const partsStep = 2;
@@ -69,6 +77,7 @@ interface LocalBucket {
   readonly entries: Map<number, Entry>;
   /** Short hashes of keys to skip: damaged rows, and keys whose short hashes collide. */
   readonly skipped: Set<number>;
+  readonly damaged: RowKey[];
 }
 
 export class Exchange {
@@ -76,10 +85,14 @@ export class Exchange {
   readonly #hash = new RowHash();
   readonly #bucketsMax: number;
   #buckets: BucketPart[] = [];
+  /** Buckets that have been compared only before the key `from`. */
+  #unfinished: { readonly items: readonly BucketPart[]; readonly from: RowKey } | undefined = undefined;
   /** Rows that the peer lacks or holds in an older version. */
   #pushes: RowKey[] = [];
   /** Short key hashes of rows that this node lacks or holds in an older version, by leaf. */
   #fetches: Map<number, Set<number>> = new Map();
+  /** The keys among which those rows lie; undefined if the peer takes no ranges. */
+  #fetchRange: KeyRange | undefined = undefined;
   /** The position of a bulk copy, used when this node holds nothing of a partition. */
   #bulkCopy: FetchAll | undefined = undefined;
 
@@ -98,61 +111,82 @@ export class Exchange {
   }
 
   get hasBuckets(): boolean {
-    return this.#buckets.length > 0;
+    return this.#buckets.length > 0 || this.#unfinished !== undefined;
   }
 
   addBucket(leaf: number): void {
     this.#buckets.push({ leaf, partsLog: 0, part: 0 });
   }
 
-  #call(type: number, write: (writer: ByteWriter) => void, read: (reader: ByteReader) => void): void {
+  /** @param read receives the key before which the reply is complete */
+  #call(
+    type: number,
+    write: (writer: ByteWriter) => void,
+    read: (reader: ByteReader, end: RowKey) => void,
+    range?: KeyRange,
+  ): void {
     const { session, next } = this.#options;
-    session.call(type, this.#options.head(), write, (error, reader) => {
+    session.call(type, { ...this.#options.head(), range }, write, (error, reader) => {
       if (error !== undefined || reader === undefined) next(error ?? malformed('no body'));
-      else read(reader);
+      else if (range === undefined) read(reader, ALL_KEYS.to);
+      else {
+        const end = reader.text();
+        if (end > range.from && end <= range.to) read(reader, end);
+        else next(malformed('an end outside the range'));
+      }
     });
   }
 
   // Entries.
 
   bucketsStep(): void {
-    this.#collect(this.#buckets.splice(0, this.#bucketsMax));
+    assert(!this.hasRows, 'the rows of the previous range have been exchanged');
+    const items = this.#unfinished?.items ?? this.#buckets.splice(0, this.#bucketsMax);
+    const from = this.#unfinished?.from ?? ALL_KEYS.from;
+    this.#collect(items, this.#options.session.takesRanges ? { ...ALL_KEYS, from } : undefined);
   }
 
   /**
-   * Reads the local entries of some buckets. If there are too many, retries with fewer buckets or with parts
-   * of one.
+   * Reads the local entries of some buckets. If there are too many, ends the range there. Without a range, retries with
+   * fewer buckets or with parts of one.
    */
-  #collect(items: readonly BucketPart[]): void {
+  #collect(items: readonly BucketPart[], range: KeyRange | undefined): void {
     const { session, short, next } = this.#options;
-    const buckets: LocalBucket[] = items.map((item) => ({ item, entries: new Map(), skipped: new Set() }));
+    const buckets: LocalBucket[] = items.map((item) => ({
+      item,
+      entries: new Map(),
+      skipped: new Set(),
+      damaged: [],
+    }));
     const byLeaf = Map.groupBy(buckets, ({ item }) => item.leaf);
     let count = 0;
     session.local.collect(
       ascending(byLeaf.keys()),
+      range,
       this.#options.need(),
       (leaf, hash, rowKey, row) => {
         const full = short.keyFull(hash);
         const own = byLeaf.get(leaf)!.find(({ item }) => isInPart(full, item.partsLog, item.part));
-        if (own === undefined || ++count > ENTRIES_MAX) return;
+        if (own === undefined) return true;
         const key = short.key(full);
-        if (row === undefined || own.entries.has(key)) this.#skip(own, key, row === undefined);
-        else if (!own.skipped.has(key)) {
-          own.entries.set(key, {
-            key,
-            version: versionHashOf(hash, short),
-            rowKey,
-            timestamp: rowTimestamp(row).slice(),
-          });
+        const collides = own.entries.has(key) || own.skipped.has(key);
+        // Of two keys with the same short hash, the second begins the next range.
+        if (++count > ENTRIES_MAX || (collides && range !== undefined)) return false;
+        if (row === undefined || collides) this.#skip(own, key, row === undefined ? rowKey : undefined);
+        else {
+          const timestamp = rowTimestamp(row).slice();
+          own.entries.set(key, { key, version: versionHashOf(hash, short), rowKey, timestamp });
         }
+        return true;
       },
-      (error) => {
+      (error, end) => {
         if (error !== undefined) next(error);
-        else if (count <= ENTRIES_MAX) this.#sendEntries(buckets);
+        else if (range !== undefined) this.#sendEntries(buckets, { from: range.from, to: end });
+        else if (count <= ENTRIES_MAX) this.#sendEntries(buckets, undefined);
         else if (items.length > 1) {
           const half = items.length >>> 1;
           this.#buckets.unshift(...items.slice(half));
-          this.#collect(items.slice(0, half));
+          this.#collect(items.slice(0, half), undefined);
         } else {
           this.#split(items[0]!);
           next(undefined);
@@ -161,12 +195,16 @@ export class Exchange {
     );
   }
 
-  #skip(own: LocalBucket, key: number, damaged: boolean): void {
+  #skip(own: LocalBucket, key: number, damaged: RowKey | undefined): void {
     own.entries.delete(key);
     own.skipped.add(key);
-    const outcome = this.#options.outcomeOf(own.item.leaf);
-    if (damaged) outcome.damaged++;
-    else outcome.unresolved++;
+    if (damaged === undefined) this.#leaveUnresolved(own.item.leaf);
+    else own.damaged.push(damaged);
+  }
+
+  #leaveUnresolved(leaf: number): void {
+    const outcome = this.#options.outcomeOf(leaf);
+    outcome.unresolved++;
     outcome.oldestDifferenceTime = 0;
   }
 
@@ -174,9 +212,7 @@ export class Exchange {
     const { leaf, part } = item;
     const partsLog = item.partsLog + partsStep;
     if (partsLog > PARTS_LOG_MAX) {
-      const outcome = this.#options.outcomeOf(leaf);
-      outcome.unresolved++;
-      outcome.oldestDifferenceTime = 0;
+      this.#leaveUnresolved(leaf);
       return;
     }
     for (let i = 0; i < 1 << partsStep; i++) {
@@ -184,7 +220,7 @@ export class Exchange {
     }
   }
 
-  #sendEntries(buckets: readonly LocalBucket[]): void {
+  #sendEntries(buckets: readonly LocalBucket[], range: KeyRange | undefined): void {
     const { session, short } = this.#options;
     const lists = buckets.map((own) => [...own.entries.values()]);
     this.#call(
@@ -209,17 +245,28 @@ export class Exchange {
           for (const key of skipped) writeShortHash(writer, key, short.keyBytes);
         });
       },
-      (reader) => {
-        buckets.forEach(({ item }, i) => {
-          this.#processDiff(item, lists[i]!, readBucketDiff(reader, short, lists[i]!.length));
+      (reader, end) => {
+        buckets.forEach((own, i) => {
+          this.#processDiff(own, lists[i]!, readBucketDiff(reader, short, lists[i]!.length), end);
         });
+        const items = buckets
+          .map(({ item }) => item)
+          .filter(({ leaf }) => slotStart(slotsOfNode(leaf).end) > end);
+        this.#unfinished = items.length > 0 ? { items, from: end } : undefined;
+        this.#fetchRange = range && { from: range.from, to: end };
         this.#options.next(undefined);
       },
+      range,
     );
   }
 
-  /** Processes the peer's diff of a bucket, and queues the rows to push, fetch or delete. */
-  #processDiff(item: BucketPart, entries: readonly Entry[], diff: BucketDiff): void {
+  /** Processes the peer's diff of a bucket before the key `end`, and queues the rows to push, fetch or delete. */
+  #processDiff(
+    { item, damaged }: LocalBucket,
+    entries: readonly Entry[],
+    diff: BucketDiff,
+    end: RowKey,
+  ): void {
     const { leaf } = item;
     if (diff.split) {
       this.#split(item);
@@ -229,6 +276,8 @@ export class Exchange {
     const drops: { key: RowKey; timestamp: Timestamp }[] = [];
     for (const index of diff.wants) {
       const { rowKey, timestamp } = entries[index]!;
+      // The peer has not looked for this row. If it counted as lacking, it could be deleted here.
+      if (rowKey >= end) continue;
       const time = timestampTime(timestamp);
       const isBehindPeerHorizon =
         outcome.horizonTheirs > outcome.horizonOurs && time <= outcome.horizonTheirs;
@@ -238,6 +287,11 @@ export class Exchange {
     }
     for (const { index, timestamp } of diff.others) {
       const own = entries[index]!;
+      if (own.rowKey >= end) {
+        // The peer has not read this row, so it has matched another key with the same short hash.
+        this.#leaveUnresolved(leaf);
+        continue;
+      }
       const order = compareTimestamps(own.timestamp, timestamp);
       const changeTime = Math.max(timestampTime(own.timestamp), timestampTime(timestamp));
       outcome.oldestChangeTime = Math.min(outcome.oldestChangeTime, changeTime);
@@ -261,7 +315,9 @@ export class Exchange {
     outcome.rowsDropped += diff.dropped;
     outcome.unresolved += diff.unresolved;
     outcome.differing += lost;
-    if (lost > 0) outcome.oldestDifferenceTime = 0;
+    const damagedHere = damaged.filter((rowKey) => rowKey < end).length;
+    outcome.damaged += damagedHere;
+    if (lost + damagedHere > 0) outcome.oldestDifferenceTime = 0;
     this.#drop(outcome, drops);
   }
 
@@ -342,10 +398,12 @@ export class Exchange {
 
   #fetchStep(): void {
     const { session, short } = this.#options;
+    const range = this.#fetchRange;
     const requested: [number, Set<number>][] = [];
     let count = 0;
     for (const [leaf, keys] of this.#fetches) {
-      if (count > 0 && (count + keys.size > fetchKeysMax || requested.length === this.#bucketsMax)) break;
+      // A range is fetched for all its buckets together, so that it is read once.
+      if (range === undefined && count > 0 && count + keys.size > fetchKeysMax) break;
       requested.push([leaf, keys]);
       count += keys.size;
     }
@@ -361,7 +419,11 @@ export class Exchange {
             for (const key of keys) writeShortHash(writer, key, short.keyBytes);
           }
         },
-        (reader) => this.#fetched(requested, reader),
+        (reader, end) => {
+          this.#fetchRange = range && { from: end, to: range.to };
+          this.#fetched(requested, reader);
+        },
+        range,
       );
     if (session.moves === true) session.local.throttle.whenFetchAllowed(ask);
     else session.local.throttle.whenAllowed(session.urgent, 0, ask);
@@ -380,7 +442,7 @@ export class Exchange {
       );
     }
     const keysOf = new Map(requested);
-    let hasProgressed = false;
+    let hasProgressed = session.takesRanges;
     let left = 1;
     const stored = (outcome: PartitionOutcome | undefined, error: CodedError | undefined): void => {
       if (outcome !== undefined && error === undefined) outcome.rowsTaken++;

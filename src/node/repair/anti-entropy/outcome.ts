@@ -12,6 +12,8 @@ export interface RepairSessionOptions {
   readonly rescan: boolean;
   /** The peer is in another site. */
   readonly isFar?: boolean;
+  /** The peer speaks `PROTOCOL_VERSION_REPAIR_RANGES`. */
+  readonly takesRanges: boolean;
   /**
    * Only pushes orphaned rows to a replica, and fetches nothing. This node may lack rows, so the peer infers
    * no deletions and no horizon is adopted. Exact sessions only.

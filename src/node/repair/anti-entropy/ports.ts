@@ -10,7 +10,7 @@ import type { RowHash } from '../../../merkle/row-hash.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { Row, Timestamp } from '../../../rows/row.ts';
-import type { RepairHeader } from '../../../wire/repair-messages.ts';
+import type { KeyRange, RepairHeader } from '../../../wire/repair-messages.ts';
 import type { Throttle } from '../../runtime/throttle.ts';
 
 /** The freshness and priority required of a storage scan. */
@@ -28,9 +28,12 @@ export interface ScanOptions {
 
 /**
  * Called for each row of a bucket. `row` is undefined if it fails its checksum. `hash` and `row` are valid
- * only during the call.
+ * only during the call. Returns false to end the scan before this row, which must not be the first.
  */
-export type RowCallback = (leaf: number, hash: RowHash, rowKey: RowKey, row: Row | undefined) => void;
+export type RowCallback = (leaf: number, hash: RowHash, rowKey: RowKey, row: Row | undefined) => boolean;
+
+/** Exactly the rows before the key `end` were visited. */
+export type CollectDone = (error: CodedError | undefined, end: RowKey) => void;
 
 /** A copy of a row, for transfer. */
 export interface CopiedRow {
@@ -59,8 +62,17 @@ export interface LocalRows {
   horizonOf(partition: number): number;
   /** Recomputes the stale leaves of the slots, which must be ascending, as `slotsOfNodes` returns them. */
   refresh(slots: readonly SlotRange[], scan: ScanOptions, done: StepDone): void;
-  /** Visits all rows of the leaves (ascending), except flushed and collected ones. */
-  collect(leaves: readonly number[], scan: ScanOptions, visit: RowCallback, done: StepDone): void;
+  /**
+   * Visits the rows of the leaves (ascending) in key order, except flushed and collected ones.
+   * @param range visits only these keys, and ends early after a bounded number of pages
+   */
+  collect(
+    leaves: readonly number[],
+    range: KeyRange | undefined,
+    scan: ScanOptions,
+    visit: RowCallback,
+    done: CollectDone,
+  ): void;
   /**
    * Copies a partition's rows after the key `after` (empty for the start), in key order, up to `bytesMax` but
    * at least one. Skips flushed, collected and damaged rows.

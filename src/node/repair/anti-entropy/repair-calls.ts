@@ -11,6 +11,7 @@ import { CodedError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { writeFamilyHeader } from '../../../wire/messages.ts';
 import {
+  PROTOCOL_VERSION_REPAIR_RANGES,
   REPAIR_BUSY,
   REPAIR_MISSED,
   REPAIR_OK,
@@ -76,7 +77,9 @@ export class RepairCalls {
         return;
       }
       const link = this.#context.links.get(peer);
-      const writer = link?.live === true ? this.#context.links.writer(link) : undefined;
+      // The peer may have restarted with an earlier release since the session began.
+      const isSpoken = head.range === undefined || (link?.version ?? 0) >= PROTOCOL_VERSION_REPAIR_RANGES;
+      const writer = link?.live === true && isSpoken ? this.#context.links.writer(link) : undefined;
       if (link === undefined || writer === undefined) {
         done(peerUnavailableError(peer), undefined);
         return;

@@ -21,6 +21,7 @@ import type { Table } from '../../../ring/table.ts';
 import type { RowKey } from '../../../rows/key.ts';
 import type { Topology } from '../../../topology/topology.ts';
 import { FAMILY_REPAIR } from '../../../wire/messages.ts';
+import { PROTOCOL_VERSION_REPAIR_RANGES } from '../../../wire/repair-messages.ts';
 import type { RepairDone, RepairProgress, RepairRequest, RepairStats } from '../../api/repair.ts';
 import type { RepairStatus } from '../../api/status.ts';
 import { timestampNow } from '../../cluster/identity/timestamps.ts';
@@ -406,6 +407,7 @@ export class RepairHandler implements FamilyHandler {
         partitions,
         exact: kind === 'exact',
         isFar: this.#isInOtherSite(peer),
+        takesRanges: (this.#context.links.get(peer)?.version ?? 0) >= PROTOCOL_VERSION_REPAIR_RANGES,
         ...mode,
         repairedUpTo: (partition) => beganAtTime - (beganAt - work.state.repairedAt(partition)),
         salt: this.#random.u32() & 0xffff,

@@ -24,15 +24,18 @@ import { SLOT_COUNT } from '../../../ring/slots.ts';
 import type { Table } from '../../../ring/table.ts';
 import { type RowKey, rowKeySlot, slotStart } from '../../../rows/key.ts';
 import { isRowIntact, ROW_HEADER_BYTES, type Row, rowTimestamp, type Timestamp } from '../../../rows/row.ts';
+import type { KeyRange } from '../../../wire/repair-messages.ts';
 import { isTooFarAhead, observeTimestamp, timestampNow } from '../../cluster/identity/timestamps.ts';
 import type { Throttle } from '../../runtime/throttle.ts';
-import { ROWS_BYTES_MAX } from './codec.ts';
+import { ALL_KEYS, ROWS_BYTES_MAX } from './codec.ts';
 import type { RepairContext } from './dependencies.ts';
-import type { LocalRows, PageDone, RowCallback, ScanOptions, StepDone } from './ports.ts';
+import type { CollectDone, LocalRows, PageDone, RowCallback, ScanOptions, StepDone } from './ports.ts';
 import { RowCopier } from './row-copier.ts';
 import { slotsOfNodes } from './tree.ts';
 
 const pageEntries = 512;
+/** Maximum full pages per key range, however few of their rows are visited. */
+const rangePagesMax = 32;
 /** Slots per run where rows are dense. Where they are sparse, a run grows to fill about a page. */
 const runSlotsMin = 64;
 /** Maximum queued scans. During rebalancing, each member may have a dozen sessions with this node. */
@@ -190,28 +193,39 @@ export class RepairRows implements LocalRows {
     }
   }
 
-  collect(leaves: readonly number[], scan: ScanOptions, visit: RowCallback, done: StepDone): void {
+  collect(
+    leaves: readonly number[],
+    range: KeyRange | undefined,
+    scan: ScanOptions,
+    visit: RowCallback,
+    done: CollectDone,
+  ): void {
     const wanted = new Set(leaves);
-    const pending = slotsOfNodes(leaves)
-      .map(({ first, end }) => ({ from: slotStart(first), to: slotStart(end) }))
-      .reverse();
+    const pending = slotsOfNodes(leaves).reverse();
+    let { from, to } = range ?? ALL_KEYS;
+    let pagesLeft = range === undefined ? Number.POSITIVE_INFINITY : rangePagesMax;
+    const visitRow = ({ key, value }: StorageEntry): boolean => {
+      const state = this.#hashRow(key, value, true);
+      const leaf = rowKeySlot(key) * BUCKETS_PER_SLOT + this.#hash.bucket;
+      if (state === 'gone' || !wanted.has(leaf)) return true;
+      return visit(leaf, this.#hash, key, state === 'intact' ? value : undefined);
+    };
     const step = (queued: QueuedScan): void => {
-      const next = pending.pop();
-      if (next === undefined) {
+      while (pending.length > 0 && slotStart(pending.at(-1)!.end) <= from) pending.pop();
+      const slots = pending.at(-1);
+      if (slots !== undefined && from < slotStart(slots.first)) from = slotStart(slots.first);
+      if (slots === undefined || from >= to) {
         this.#finish(queued, undefined);
         return;
       }
-      this.#readPage(queued, next, (entries, rest) => {
-        for (const { key, value } of entries) {
-          const state = this.#hashRow(key, value, true);
-          const leaf = rowKeySlot(key) * BUCKETS_PER_SLOT + this.#hash.bucket;
-          if (state === 'gone' || !wanted.has(leaf)) continue;
-          visit(leaf, this.#hash, key, state === 'intact' ? value : undefined);
-        }
-        if (rest !== undefined) pending.push({ from: rest, to: next.to });
+      const end = [to, slotStart(slots.end)].sort()[0]!;
+      this.#readPage(queued, { from, to: end }, (entries, rest) => {
+        to = entries.find((entry) => pagesLeft === 0 || !visitRow(entry))?.key ?? to;
+        from = rest ?? end;
+        if (rest !== undefined) pagesLeft--;
       });
     };
-    this.#add({ scan, step, done });
+    this.#add({ scan, step, done: (error) => done(error, to) });
   }
 
   /** Returns the conditions under which a slot's cached leaves may be used. */

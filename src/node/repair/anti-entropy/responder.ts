@@ -33,6 +33,7 @@ import {
 } from '../../../wire/repair-messages.ts';
 import type { Baseline, BucketDiff } from './codec.ts';
 import {
+  ALL_KEYS,
   ENTRIES_MAX,
   FAR_BUCKETS_MAX,
   FETCH_ALL,
@@ -278,10 +279,13 @@ export class Responder {
       return;
     }
     const byLeaf = Map.groupBy(requested, ({ item }) => item.leaf);
+    let visited = 0;
     this.#local.collect(
       ascending(byLeaf.keys()),
+      header.range,
       this.#scanOptions(header),
       (leaf, hash, rowKey, row) => {
+        if (header.range !== undefined && ++visited > ENTRIES_MAX) return false;
         const full = short.keyFull(hash);
         for (const bucket of byLeaf.get(leaf)!) {
           if (!isInPart(full, bucket.item.partsLog, bucket.item.part)) continue;
@@ -295,14 +299,16 @@ export class Responder {
             );
           if (row === undefined) bucket.damaged++;
         }
+        return true;
       },
-      (error) => {
+      (error, end) => {
         if (error !== undefined || !areOurs()) {
           reject(answer, REPAIR_ENTRIES_REPLY, error);
           return;
         }
         const diffs = requested.map((bucket) => this.#bucketDiff(bucket));
         answer(REPAIR_ENTRIES_REPLY, REPAIR_OK, (writer) => {
+          if (header.range !== undefined) writer.text(end);
           diffs.forEach((one, i) => {
             writeBucketDiff(writer, short, requested[i]!.versions.length, one);
           });
@@ -359,25 +365,20 @@ export class Responder {
     // Rows are copied, since their bytes are valid only during the visit.
     const rows: { rowKey: RowKey; row: Row }[] = [];
     let bytes = 0;
-    let more = false;
     this.#local.collect(
       ascending(wanted.keys()),
+      header.range,
       this.#scanOptions(header),
       (leaf, hash, rowKey, row) => {
-        if (row === undefined || !wanted.get(leaf)!.has(short.key(short.keyFull(hash)))) return;
-        if (bytes > 0 && bytes + rowKey.length + row.length > this.#local.messageBytesMax) {
-          more = true;
-          return;
-        }
+        if (row === undefined || !wanted.get(leaf)!.has(short.key(short.keyFull(hash)))) return true;
+        if (bytes > 0 && bytes + rowKey.length + row.length > this.#local.messageBytesMax) return false;
         bytes += rowKey.length + row.length;
         rows.push({ rowKey, row: row.slice() });
+        return true;
       },
-      (error) => {
-        if (error !== undefined) {
-          reject(answer, REPAIR_ROWS, error);
-          return;
-        }
-        this.#sendRows(header, rows, more, answer);
+      (error, end) => {
+        if (error !== undefined) reject(answer, REPAIR_ROWS, error);
+        else this.#sendRows(header, rows, end < (header.range ?? ALL_KEYS).to, answer, end);
       },
     );
   }
@@ -394,12 +395,19 @@ export class Responder {
     }
   }
 
-  #sendRows(header: RepairHeader, rows: readonly CopiedRow[], more: boolean, answer: RepairReply): void {
+  #sendRows(
+    header: RepairHeader,
+    rows: readonly CopiedRow[],
+    more: boolean,
+    answer: RepairReply,
+    end: RowKey = '',
+  ): void {
     const bytes = rows.reduce((sum, { rowKey, row }) => sum + rowKey.length + row.length, 0);
     this.#local.throttle.whenAllowed(header.urgent, bytes, () => {
       this.stats.rowsSent += rows.length;
       this.stats.rowBytesSent += bytes;
       answer(REPAIR_ROWS, REPAIR_OK, (writer) => {
+        if (header.range !== undefined) writer.text(end);
         writer.u8(more ? 1 : 0);
         writer.u16(rows.length);
         for (const { rowKey, row } of rows) writeRow(writer, rowKey, row);

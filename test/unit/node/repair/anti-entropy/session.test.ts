@@ -103,7 +103,7 @@ describe('a session', () => {
     });
   }
 
-  it('splits buckets that do not fit in one message', () => {
+  it('splits buckets that do not fit in one message, for a peer that takes no ranges', () => {
     const pair = new Pair();
     const rows = Array.from({ length: 40_000 }, (_, i) => `{tag}${i}`);
     for (const key of rows) {
@@ -112,7 +112,10 @@ describe('a session', () => {
     }
     pair.pump();
     pair.b.put('{tag}mine', 5);
-    const { error, outcomes } = pair.compare(pair.b, { partitions: [slotOf('{tag}') >> 8] });
+    const { error, outcomes } = pair.compare(pair.b, {
+      partitions: [slotOf('{tag}') >> 8],
+      takesRanges: false,
+    });
     assert.equal(error, undefined);
     assert.equal(totals(outcomes).taken, 40_000);
     assert.deepEqual(pair.held(pair.a), pair.held(pair.b));
