@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { CodedError } from '../../../../src/base/errors.ts';
 import type { RepairProgress } from '../../../../src/node/api/repair.ts';
+import { RepairRows } from '../../../../src/node/repair/anti-entropy/repair-rows.ts';
 import { slotOf } from '../../../../src/ring/slots.ts';
 import { rowKeyOf } from '../../../../src/rows/key.ts';
 import { writeFamilyHeader } from '../../../../src/wire/messages.ts';
@@ -69,6 +70,25 @@ function assertEqual(cluster: PumpedCluster, names: readonly string[]): void {
 }
 
 describe('repair on demand', () => {
+  for (const isPrevious of [false, true]) {
+    it(`uses key ranges only if the peer knows them (${isPrevious ? 'previous' : 'same'} release)`, (t) => {
+      const cluster = new PumpedCluster(rareRounds);
+      if (isPrevious) cluster.previousMembers.add('n2');
+      cluster.isolate('n2');
+      cluster.healAll();
+      cluster.advance(1000, 50);
+      cluster.mustWrite('n1', 'key', 'v');
+      repair(cluster, cluster.ids);
+      cluster.machine('n2').storage.entries.delete(rowKeyOf('key'));
+      const collect = t.mock.method(RepairRows.prototype, 'collect');
+      repair(cluster, cluster.ids);
+      assertEqual(cluster, ['key']);
+      const haveRanges = collect.mock.calls.map(({ arguments: [, range] }) => range !== undefined);
+      assert.deepEqual(new Set(haveRanges), new Set([!isPrevious]));
+      cluster.finish();
+    });
+  }
+
   it('restores rows that a disk silently lost, and reports its progress', () => {
     const cluster = new PumpedCluster({ ...rareRounds, nodes: 4 });
     const names = keys(60);
