@@ -97,6 +97,11 @@ export class MerkleForest {
     for (let slot = first; slot < end; slot++) if (this.#stale[slot] === written) this.#stale[slot] = hashing;
   }
 
+  /** Returns true if a hash in progress would not be fresh: it began too early, and its slot has been written since. */
+  isOutdated({ slot, beganAt }: SlotHash, since: number): boolean {
+    return beganAt <= since && this.#stale[slot] === written;
+  }
+
   isMarked(slot: number): boolean {
     return this.#stale[slot] !== clean;
   }

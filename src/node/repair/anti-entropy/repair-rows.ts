@@ -342,8 +342,11 @@ export class RepairRows implements LocalRows {
   /** @param proceed receives the first slot that may still be stale */
   #hashPage(queued: QueuedScan, { first, end }: SlotRange, proceed: (slot: number) => void): void {
     const forest = this.#forest;
-    const { readsFullRows } = queued.scan;
-    if (readsFullRows && this.#paused.get(first)?.sum.isVerified === false) this.#paused.delete(first);
+    const { readsFullRows, since } = queued.scan;
+    // A hash that this scan cannot use begins again. The new one also serves the scans that waited for the former.
+    const paused = this.#paused.get(first)?.sum;
+    if (paused !== undefined && (forest.isOutdated(paused, since) || (readsFullRows && !paused.isVerified)))
+      this.#paused.delete(first);
     const resumed = this.#paused.get(first);
     for (const slot of this.#paused.keys()) if (slot > first) end = Math.min(end, slot);
     // Unchanged rows are read whole, since the purpose of rereading them is to detect damage.

@@ -158,7 +158,8 @@ export class Responder {
     // hashing begins.
     const token = this.#local.token(first.partition, peer);
     this.#local.refresh([], this.#scanOptions(header), () => {
-      this.#hashRoots(peer, header, requested, { token, since: this.#local.now() }, answer);
+      // Round as on the wire, so that a repeated request accepts the same hashes.
+      this.#hashRoots(peer, header, requested, { token, since: Math.ceil(this.#local.now()) }, answer);
     });
   }
 

@@ -263,6 +263,8 @@ export class RepairSession {
     if (this.options.exact) this.#baseline = readBaseline(reader);
     let mustRestart = false;
     this.#roots = this.#roots.slice(done);
+    // A bulk copy need not wait for a slow hash, which is repeated after the copy anyway.
+    if (done === 0) this.#beginBulk(requested[0]!);
     for (let i = 0; i < done; i++) {
       const partition = requested[i]!;
       const outcome = this.#outcomes.get(partition)!;
@@ -309,7 +311,7 @@ export class RepairSession {
     if (this.options.moves !== true || this.#isBulkDone || own.a !== 0 || own.b !== 0) return false;
     this.#isBulkDone = true;
     this.#isRestartDue = true;
-    this.#roots.push(partition);
+    this.#roots = [partition];
     this.#exchange.startBulkCopy(partition);
     return true;
   }

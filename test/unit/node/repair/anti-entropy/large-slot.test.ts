@@ -7,7 +7,7 @@ import { MemoryStorage } from '../../../../../src/adapters/storage/memory-storag
 import { RowHash } from '../../../../../src/merkle/row-hash.ts';
 import { ENTRIES_MAX } from '../../../../../src/node/repair/anti-entropy/codec.ts';
 import { ShortHasher } from '../../../../../src/node/repair/anti-entropy/tree.ts';
-import { type RowKey, rowKeyOf } from '../../../../../src/rows/key.ts';
+import { type RowKey, rowKeyOf, rowKeySlot } from '../../../../../src/rows/key.ts';
 import { ManualStorage } from '../../../../support/manual-storage.ts';
 import { Pair, rowOf, type Side, totals, WALL_MS } from '../../../../support/repair-pair.ts';
 
@@ -78,6 +78,27 @@ describe('a session reads each row of a large slot a bounded number of times', (
     const reads = readsPerKey(5000, none, all, 'v'.repeat(4000));
     assert.ok(reads < 5.5, `${reads} reads per key`);
   });
+});
+
+it('a bulk copy begins before the peer has hashed its rows', (t) => {
+  const pair = pairOf(2000, none, all);
+  // Reading a page takes longer than the peer has for its roots.
+  const { storage } = pair.b;
+  const range = storage.range.bind(storage);
+  t.mock.method(storage, 'range', (...[query, done]: Parameters<typeof range>) => {
+    if (pair.a.storage.get(keyOf(0)) === undefined) pair.b.nowMs += 4000;
+    range(query, done);
+  });
+  const isMarkedAtCopy = new Set<boolean>();
+  const page = pair.b.rows.page.bind(pair.b.rows);
+  t.mock.method(pair.b.rows, 'page', (...request: Parameters<typeof page>) => {
+    isMarkedAtCopy.add(pair.b.forest.isMarked(rowKeySlot(keyOf(0))));
+    page(...request);
+  });
+  const { error, outcomes } = pair.compare(pair.a, { exact: true, moves: true, salt });
+  assert.equal(error, undefined);
+  assert.equal(outcomes[0]!.equal, true);
+  assert.deepEqual(isMarkedAtCopy, new Set([true]));
 });
 
 describe('a session that compares a slot in several ranges', () => {

@@ -338,6 +338,7 @@ describe('hashing a large slot', () => {
       if (change === 'a write') {
         for (const side of [a, pair.b]) side.put('{key}0', 2);
         assert.equal(hashSlot(a), hashSlot(pair.b));
+        assert.ok(a.rows.rowsRead < 1.5 * count, 'the outdated hash is not completed first');
       } else {
         const rowKey = rowKeyOf('{key}0');
         storage.entries.set(rowKey, storage.entries.get(rowKey)!.with(-1, 0));
