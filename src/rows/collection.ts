@@ -401,7 +401,7 @@ export class Collection extends CollectionView {
   }
 
   /** See `UndoLog.changesSince`. */
-  changesSince(changes: number): ChangesSince {
+  changesSince(changes: number): Steps<ChangesSince> {
     return this.#undoLog.changesSince(changes);
   }
 

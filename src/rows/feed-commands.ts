@@ -36,6 +36,11 @@ export function isDivisible(name: CommandName): name is DivisibleName {
   return Object.hasOwn(shapes, name);
 }
 
+/** Returns true if the next element must begin another command. @param bytes of the elements so far, and the next one */
+export function isCommandFull(argumentCount: number, bytes: number): boolean {
+  return argumentCount >= ELEMENT_ARGUMENTS_MAX || (argumentCount > 0 && bytes > ELEMENT_BYTES_MAX);
+}
+
 /** Returns the arguments of as many commands as the elements need, and of none if there are none. */
 export function dividedArguments<Argument extends { readonly length: number } | number>(
   name: DivisibleName,
@@ -52,13 +57,13 @@ export function dividedArguments<Argument extends { readonly length: number } | 
   };
   for (let at = fixed; at < args.length; at += width) {
     const elementBytes = bytesOfArgument(args[at]!) + (width === 2 ? bytesOfArgument(args[at + 1]!) : 0);
-    if (at - from >= ELEMENT_ARGUMENTS_MAX || bytes + elementBytes > ELEMENT_BYTES_MAX) endPart(at);
+    if (isCommandFull(at - from, bytes + elementBytes)) endPart(at);
     bytes += elementBytes;
   }
   endPart(args.length);
   return parts;
 }
 
-function bytesOfArgument(arg: { readonly length: number } | number): number {
+export function bytesOfArgument(arg: { readonly length: number } | number): number {
   return (typeof arg === 'number' ? String(arg) : arg).length;
 }

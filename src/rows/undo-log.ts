@@ -1,6 +1,7 @@
 /** The changes to a collection that are not written yet, in order. */
 
 import type { ByteString } from '../base/bytes.ts';
+import { forEachInSteps, type Steps } from '../base/steps.ts';
 import type { Entry, Part } from './part.ts';
 
 /** An entry of the undo log: a value was set or deleted. It has no closure, because a command may log millions. */
@@ -45,7 +46,7 @@ export type UndoStep = ValueUndo | WholeKeyUndo | ExpiryUndo;
 
 export interface ChangesSince {
   readonly isCleared: boolean;
-  readonly elements: readonly ElementChange[];
+  readonly elements: ElementChange[];
 }
 
 export class UndoLog {
@@ -97,20 +98,21 @@ export class UndoLog {
   }
 
   /** Returns the net changes since a savepoint. If the collection was cleared meanwhile, they are those since then. */
-  changesSince(changes: number): ChangesSince {
+  *changesSince(changes: number): Steps<ChangesSince> {
     const elements = new Map<ByteString, ElementChange>();
     let isCleared = false;
-    for (const step of this.#steps.slice(changes)) {
+    yield* forEachInSteps(this.#steps.slice(changes), (step) => {
       if (step.name !== undefined) {
         const { name, after } = step;
-        const { before } = elements.get(name) ?? step;
-        if (before === undefined && after === undefined) elements.delete(name);
-        else elements.set(name, { name, before, after });
+        const earlier = elements.get(name);
+        const change = earlier === undefined ? step : { name, before: earlier.before, after };
+        if (change.before === undefined && after === undefined) elements.delete(name);
+        else elements.set(name, change);
       } else if (step.isClear === true) {
         isCleared = true;
         elements.clear();
       }
-    }
+    });
     return { isCleared, elements: [...elements.values()] };
   }
 }

@@ -152,6 +152,7 @@ export function perform(
 function* finishCommand(data: TransactionKeys, runner: ViewRunner): Steps<RespValue> {
   try {
     for (let steps = data.takeSteps(); steps !== undefined; steps = data.takeSteps()) yield* steps;
+    yield* data.endLongCommand();
   } catch (error) {
     return replyOfFailed(data, error);
   }

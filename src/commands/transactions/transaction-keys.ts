@@ -7,7 +7,7 @@ import { assertInCommand } from '../../base/assert.ts';
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError, type ErrorCode } from '../../base/errors.ts';
 import { Prng } from '../../base/prng.ts';
-import { isSteps, type Steps } from '../../base/steps.ts';
+import { isSteps, runToEnd, type Steps, stepsOf } from '../../base/steps.ts';
 import type {
   CollectionDone,
   KeysApi,
@@ -89,7 +89,7 @@ export class TransactionKeys implements KeysApi, ValuesView {
   ): void {
     const view = this.#view;
     try {
-      view.endCommand?.();
+      runToEnd(view.endCommand?.());
       if (isScript) this.checkScriptKeys?.(keys);
     } catch (error) {
       this.failure = error;
@@ -101,6 +101,16 @@ export class TransactionKeys implements KeysApi, ValuesView {
     if (isScript && added !== undefined && view.isUnknown?.(added) === true) this.get(added);
     if (isAddition(name, args)) view.additionKey = keys[0];
     if (name === 'bitfield') checkBitfield(this.#view, keys[0]!, args);
+  }
+
+  /** Call it after a command that ran in steps. The next `beginCommand` would derive its effects without a pause. */
+  *endLongCommand(): Steps<void> {
+    try {
+      yield* stepsOf(this.#view.endCommand?.());
+    } catch (error) {
+      this.failure = error;
+      throw error;
+    }
   }
 
   countLookup(isHit: boolean): void {

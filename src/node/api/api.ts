@@ -228,7 +228,7 @@ export interface KeysView {
   /** While it is set, this key reads as the answering nodes know it, for a command that only adds to it. */
   additionKey?: ByteString | undefined;
   /** Call it between commands, so that the change feed has the effects of each. @throws as `collection`; that aborts the transaction */
-  endCommand?(): void;
+  endCommand?(): Stepwise<void>;
   /** Lets the transaction enlarge this key although the size limit is reached. */
   exemptFromSizeLimit?(key: ByteString): void;
   readonly keyspace: Keyspace;

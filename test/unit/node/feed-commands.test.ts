@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { runToEnd } from '../../../src/base/steps.ts';
 import { EffectWriter } from '../../../src/node/execution/effects/effect-writer.ts';
 import {
   dividedArguments,
@@ -36,7 +37,7 @@ test('a node records large elements in several commands', (context) => {
   const writer = new EffectWriter();
   const write = context.mock.method(writer, 'write');
   const value = new Uint8Array(ELEMENT_BYTES_MAX / 2);
-  writer.commands('HSET', 'key', ['a', value, 'b', value]);
+  runToEnd(writer.commands('HSET', 'key', ['a', 'b'], (field) => [field, value]));
   assert.deepEqual(
     write.mock.calls.map(({ arguments: [, , args] }) => args),
     [

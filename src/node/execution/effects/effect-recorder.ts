@@ -5,15 +5,20 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
+import { runToEnd, type Steps, type Stepwise } from '../../../base/steps.ts';
 import { DATABASE_COUNT, databaseOf } from '../../../ring/databases.ts';
 import type { Collection } from '../../../rows/collection.ts';
 import type { RowBody } from '../../../rows/row.ts';
 import { RECORD_BYTES_MAX } from '../../api/changes.ts';
+import { LARGE_BYTES } from '../../api/large-values.ts';
 import { ERROR_BYPASSES_FEED } from '../../cluster/policies/feed-setting.ts';
 import type { Policies } from '../../cluster/policies/policies.ts';
 import { type Savepoint, savepointOf, writeCollectionEffects } from './collection-effects.ts';
 import { EffectWriter, type Records } from './effect-writer.ts';
 import { writeStringEffects } from './string-effects.ts';
+
+/** The effects of a command with more changes than this are derived in steps. */
+const unpausedChangesMax = 256;
 
 export class EffectRecorder {
   /** The encoded records, if there are any. Valid after `end`. */
@@ -62,26 +67,50 @@ export class EffectRecorder {
     this.#flushed.add(database);
   }
 
-  /** @throws as `Collection.get`. The transaction must then be rolled back */
-  endCommand(): void {
+  /** Returns steps only after a large change of collections. @throws as `Collection.get`. The transaction must then be rolled back */
+  endCommand(): Stepwise<void> {
+    if (this.#opened === undefined) return this.#writeFlushes();
+    let [count, bytes] = [0, 0];
+    for (const { collection, changes } of this.#opened.values()) {
+      count += collection.changes - changes;
+      if (collection.changes > changes) bytes += collection.bytesToWrite;
+    }
+    const steps = this.#writeCollections(this.#opened);
+    return count > unpausedChangesMax || bytes > LARGE_BYTES ? steps : runToEnd(steps);
+  }
+
+  *#writeCollections(opened: ReadonlyMap<ByteString, Savepoint>): Steps<void> {
+    for (const [key, before] of opened) {
+      if (this.#flushed?.has(databaseOf(key)) === true) continue;
+      for (const step of writeCollectionEffects(this.#out, key, before)) {
+        this.#checkSize();
+        yield step;
+      }
+    }
+    this.#writeFlushes();
+  }
+
+  /** Ends the command. */
+  #writeFlushes(): void {
     const flushed = this.#flushed;
-    if (this.#opened !== undefined)
-      for (const [key, before] of this.#opened)
-        if (flushed?.has(databaseOf(key)) !== true) writeCollectionEffects(this.#out, key, before);
     if (flushed?.size === DATABASE_COUNT) this.#out.write(0, 'FLUSHALL', []);
     else for (const database of flushed ?? []) this.#out.write(database, 'FLUSHDB', []);
     this.#opened = this.#flushed = undefined;
+    this.#checkSize();
+  }
+
+  #checkSize(): void {
     if (this.#out.length <= RECORD_BYTES_MAX) return;
     const message = `the change feed takes at most ${RECORD_BYTES_MAX} bytes from one command, transaction or script; nothing was written; change less at a time`;
     throw new CodedError('invalid', 'fail', message);
   }
 
   /**
+   * Call it after the last `endCommand`.
    * @param isOrdered a log of linearizable keys commits the transaction
-   * @throws as `endCommand`, or if the feed cannot have its changes
+   * @throws CodedError if the feed cannot have its changes
    */
   end(isOrdered: boolean): void {
-    this.endCommand();
     this.records = this.#out.end();
     if (this.records !== undefined && !isOrdered) throw ERROR_BYPASSES_FEED;
   }

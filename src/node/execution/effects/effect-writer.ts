@@ -1,8 +1,9 @@
 /** Encodes the commands of records (`src/rows/feed-rows.ts`). */
 
 import { type ByteString, type ByteWriter, transientWriter } from '../../../base/bytes.ts';
+import { STEP_ITEMS, type Steps } from '../../../base/steps.ts';
 import { databaseOf, keyInDatabase } from '../../../ring/databases.ts';
-import { type DivisibleName, dividedArguments } from '../../../rows/feed-commands.ts';
+import { bytesOfArgument, type DivisibleName, isCommandFull } from '../../../rows/feed-commands.ts';
 import {
   type CommandName,
   LARGE_VALUE_BYTES_MIN,
@@ -42,16 +43,34 @@ export class EffectWriter {
     this.write(databaseOf(key), name, [keyInDatabase(key), ...args]);
   }
 
-  /** Writes as many commands as the elements need, and none if there are none. An element may be a pair of arguments. */
-  commands(
+  /**
+   * Writes as many commands as the items need, and none if there are none.
+   * @param elementOf returns an item's arguments, or undefined to skip it
+   */
+  *commands<Item>(
     name: DivisibleName,
     key: ByteString,
-    elements: readonly Argument[],
+    items: readonly Item[],
+    elementOf: (item: Item) => readonly Argument[] | undefined,
     ...first: readonly Argument[]
-  ): void {
-    if (elements.length === 0) return;
-    for (const args of dividedArguments(name, [keyInDatabase(key), ...first, ...elements]))
-      this.write(databaseOf(key), name, args);
+  ): Steps<void> {
+    let elements: Argument[] = [];
+    let bytes = 0;
+    for (let at = 0; at < items.length; at++) {
+      if (at % STEP_ITEMS === STEP_ITEMS - 1) yield;
+      const element = elementOf(items[at]!);
+      if (element === undefined) continue;
+      const elementBytes = element.reduce<number>((sum, arg) => sum + bytesOfArgument(arg), 0);
+      if (isCommandFull(elements.length, bytes + elementBytes)) {
+        this.command(name, key, ...first, ...elements);
+        elements = [];
+        bytes = 0;
+        yield;
+      }
+      elements.push(...element);
+      bytes += elementBytes;
+    }
+    if (elements.length > 0) this.command(name, key, ...first, ...elements);
   }
 
   write(database: number, name: CommandName, args: readonly Argument[]): void {

@@ -7,55 +7,52 @@
  */
 
 import type { ByteString } from '../../../base/bytes.ts';
+import { forEachInSteps, type Steps, sortInSteps } from '../../../base/steps.ts';
 import type { Collection, ElementChange } from '../../../rows/collection.ts';
 import type { EffectWriter } from './effect-writer.ts';
 
-interface PlacedChange extends ElementChange {
+interface PlacedChange extends Pick<ElementChange, 'after'> {
   /** Its index in the union. */
   readonly index: number;
   /** The number of elements before it in the new list. */
   readonly rank: number;
 }
 
-export function writeListEffects(
+export function* writeListEffects(
   out: EffectWriter,
   key: ByteString,
   list: Collection,
-  changes: readonly ElementChange[],
-): void {
-  let removedCount = 0;
-  const placed = changes
-    .toSorted((a, b) => (a.name < b.name ? -1 : 1))
-    .map((change): PlacedChange => {
-      const rank = list.rankOf(change.name);
-      return { ...change, rank, index: rank + (change.after === undefined ? removedCount++ : removedCount) };
-    });
-  const unionLength = list.size + removedCount;
+  changes: ElementChange[],
+): Steps<void> {
+  const inserted: PlacedChange[] = [];
+  const replaced: PlacedChange[] = [];
+  const removed: PlacedChange[] = [];
+  const sorted = yield* sortInSteps(changes, (a, b) => (a.name < b.name ? -1 : 1));
+  yield* forEachInSteps(sorted, ({ name, before, after }) => {
+    const rank = list.rankOf(name);
+    const placed = { after, rank, index: rank + removed.length };
+    (after === undefined ? removed : before === undefined ? inserted : replaced).push(placed);
+  });
+  const unionLength = list.size + removed.length;
   const newValueOf = ({ after }: PlacedChange): Uint8Array => list.valueOfEntry(after!).value;
   // A position is unique, and no client can learn it, so no element has this value.
-  const marker = (): string => `dure:marker:${hexOf(placed[0]!.name)}`;
+  const marker = (): string => `dure:marker:${hexOf(sorted[0]!.name)}`;
 
-  const added = divide(
-    placed.filter(({ before }) => before === undefined),
-    unionLength,
-  );
-  out.commands('RPUSH', key, added.last.map(newValueOf));
-  out.commands('LPUSH', key, added.first.map(newValueOf).reverse());
-  const removed = placed.filter(({ after }) => after === undefined);
-  for (const change of added.middle) {
+  const added = divide(inserted, unionLength);
+  yield* out.commands('RPUSH', key, added.last, (change) => [newValueOf(change)]);
+  yield* out.commands('LPUSH', key, added.first.toReversed(), (change) => [newValueOf(change)]);
+  yield* forEachInSteps(added.middle, (change) => {
     const { index, rank } = change;
     out.command('LSET', key, index - 1, marker());
     out.command('LINSERT', key, 'AFTER', marker(), newValueOf(change));
-    // An element that is about to be removed needs only some other value than the marker.
-    const isRemoved = removed.some((each) => each.index === index - 1);
+    // An element that is about to be removed needs only some other value than the marker. `index - rank` removals precede this element.
+    const isRemoved = removed[index - rank - 1]?.index === index - 1;
     out.command('LSET', key, index - 1, isRemoved ? '' : list.get(list.nameAt(rank - 1)!)!.value);
-  }
-  for (const change of placed)
-    if (change.before !== undefined && change.after !== undefined)
-      out.command('LSET', key, change.index, newValueOf(change));
+  });
+  yield* forEachInSteps(replaced, (change) => out.command('LSET', key, change.index, newValueOf(change)));
 
   const { first, middle, last } = divide(removed, unionLength);
-  for (const { index } of middle) out.command('LSET', key, index, marker());
+  yield* forEachInSteps(middle, ({ index }) => out.command('LSET', key, index, marker()));
   if (middle.length > 0) out.command('LREM', key, middle.length, marker());
   if (first.length > 0) out.command('LPOP', key, first.length);
   if (last.length > 0) out.command('RPOP', key, last.length);

@@ -1,6 +1,7 @@
 /** Expresses the change of a string as commands. */
 
 import { BYTES_EMPTY, type ByteString, equalBytes, isTextAt } from '../../../base/bytes.ts';
+import type { Steps } from '../../../base/steps.ts';
 import { offsetOfChunk } from '../../../rows/chunked-string.ts';
 import type { Collection, ElementChange } from '../../../rows/collection.ts';
 import { KIND_STRING, KIND_TOMBSTONE, type RowBody } from '../../../rows/row.ts';
@@ -68,17 +69,18 @@ function changedRanges(before: Uint8Array, after: Uint8Array, changedUpTo = 0): 
 }
 
 /** A chunk never shrinks, and a hole holds zeros. */
-export function writeChunkEffects(
+export function* writeChunkEffects(
   out: EffectWriter,
   key: ByteString,
   chunks: Collection,
   changes: readonly ElementChange[],
-): void {
+): Steps<void> {
   for (const { name, before, after } of changes) {
     const offset = offsetOfChunk(name);
     if (offset === undefined || after === undefined) continue;
     const { value } = chunks.valueOfEntry(after);
     for (const [from, to] of changedRanges(before ? chunks.valueOfEntry(before).value : BYTES_EMPTY, value))
       out.command('SETRANGE', key, offset + from, value.subarray(from, to));
+    yield;
   }
 }

@@ -10,6 +10,7 @@ import { AssertionError, assertInCommand } from '../../../base/assert.ts';
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
 import { appended } from '../../../base/short-list.ts';
+import type { Stepwise } from '../../../base/steps.ts';
 import { type CausalContext, contextOf } from '../../../causality/version-set.ts';
 import {
   isLinearizablePolicy,
@@ -770,8 +771,8 @@ export class TransactionView implements KeysView {
     }
   }
 
-  endCommand(): void {
-    this.effects?.endCommand();
+  endCommand(): Stepwise<void> {
+    return this.effects?.endCommand();
   }
 
   exemptFromSizeLimit(key: ByteString): void {

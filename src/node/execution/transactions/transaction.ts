@@ -5,7 +5,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts';
 import { CodedError } from '../../../base/errors.ts';
-import { isSteps, type Steps, type Stepwise, thenInSteps } from '../../../base/steps.ts';
+import { isSteps, type Steps, type Stepwise, stepsOf, thenInSteps } from '../../../base/steps.ts';
 import { MovingKeys } from '../../../policy/moving-keys.ts';
 import {
   isLinearizablePolicy,
@@ -178,7 +178,9 @@ export class Transaction implements KeyPolicies {
       return reply;
     };
     const work = this.#run(view);
-    return isSteps(work) ? thenInSteps(work, end) : end(work);
+    if (isSteps(work)) return recorded(work, effects, end);
+    const derivation = effects.endCommand();
+    return isSteps(derivation) ? thenInSteps(derivation, () => end(work)) : end(work);
   }
 
   #run(view: TransactionView): Stepwise<UpdateReply> {
@@ -318,4 +320,14 @@ function overrideOf(policy: Policy, own: Policy): Policy | undefined {
     ...(conflicts === (own.conflicts ?? 'last-write-wins') ? {} : { conflicts }),
     ...(conflicts !== 'siblings' || siblingsRead === (own.siblingsRead ?? 'newest') ? {} : { siblingsRead }),
   };
+}
+
+function* recorded(
+  work: Steps<UpdateReply>,
+  effects: EffectRecorder,
+  end: (reply: UpdateReply) => UpdateReply,
+): Steps<UpdateReply> {
+  const reply = yield* work;
+  yield* stepsOf(effects.endCommand());
+  return end(reply);
 }
