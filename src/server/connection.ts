@@ -28,7 +28,7 @@ import { CostlyCommands } from './costly-commands.ts';
 import { type ControlledConnection, FlowControl } from './flow-control.ts';
 import { readFrom } from './input.ts';
 import type { ServerLimits } from './limits.ts';
-import { Output } from './output.ts';
+import { Output, type SharedChunks } from './output.ts';
 import {
   type Protocol,
   type Reply,
@@ -63,6 +63,7 @@ export interface ConnectionHost {
   readonly executor: Executor;
   readonly statistics: ServerStatistics;
   readonly tickets: TicketPool;
+  readonly sharedChunks: SharedChunks;
   readonly scheduler: ClientScheduler;
   readonly budget: CommandBudget;
   readonly log: Log;
@@ -161,7 +162,7 @@ export class Connection implements SessionLink, ReplySink, ControlledConnection 
   constructor(socket: Socket, host: ConnectionHost, options: SessionOptions, now: number) {
     this.#socket = socket;
     this.#host = host;
-    this.#output = new Output(socket);
+    this.#output = new Output(socket, host.sharedChunks);
     this.session = new Session(options, this);
     this.#authenticated = options.authenticated;
     this.#parser = new RequestParser(

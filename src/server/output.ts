@@ -15,17 +15,51 @@ const fragmentBytes = 256 * 1024;
 /** Smaller output is coalesced. */
 const smallBytes = 64 * 1024;
 
+/** The chunks that wait in the queues of a server. One that several connections send, as to readers of the change feed, counts once. */
+export class SharedChunks {
+  /** The sum of all queues exceeds their memory by this much. It is negative while a single queue has sent a part of its chunk. */
+  surplusBytes = 0;
+  /** How often each chunk is queued. */
+  readonly #counts: Map<Uint8Array, number> = new Map();
+
+  has(chunk: Uint8Array): boolean {
+    return this.#counts.has(chunk);
+  }
+
+  queued(chunk: Uint8Array): void {
+    const count = this.#counts.get(chunk) ?? 0;
+    if (count > 0) this.surplusBytes += chunk.length;
+    this.#counts.set(chunk, count + 1);
+  }
+
+  /** Call it when the bytes from `from` to `to` of a chunk leave a queue. */
+  dequeued(chunk: Uint8Array, from: number, to: number): void {
+    this.surplusBytes -= to - from;
+    if (to < chunk.length) return;
+    const count = this.#counts.get(chunk)! - 1;
+    if (count > 0) this.#counts.set(chunk, count);
+    else {
+      this.#counts.delete(chunk);
+      this.surplusBytes += chunk.length;
+    }
+  }
+}
+
 export class Output {
   readonly #socket: Socket;
   readonly #writeDirectly: DirectWrite;
+  readonly #shared: SharedChunks;
   /** Bytes that the operating system has not accepted, as of the last refresh. */
   queuedBytes = 0;
   /** Output not yet passed to the socket, in order; `#small` holds its tail. */
   #waiting: Uint8Array[] = [];
+  /** The bytes of the first that have been passed. */
+  #offset = 0;
   #small: ByteWriter | undefined;
   #waitingBytes = 0;
 
-  constructor(socket: Socket) {
+  constructor(socket: Socket, shared: SharedChunks = new SharedChunks()) {
+    this.#shared = shared;
     this.#socket = socket;
     this.#writeDirectly = directWriteTo(socket);
   }
@@ -55,6 +89,7 @@ export class Output {
   sendChunks(chunks: readonly Uint8Array[]): void {
     this.#queueSmall();
     for (const chunk of chunks) {
+      this.#shared.queued(chunk);
       this.#waiting.push(chunk);
       this.#waitingBytes += chunk.length;
     }
@@ -67,11 +102,15 @@ export class Output {
     while (this.#waitingBytes > 0 && !socket.writableNeedDrain) {
       if (this.#waiting.length === 0) this.#queueSmall();
       const bytes = this.#waiting[0]!;
-      const fragment = Math.min(bytes.length, fragmentBytes);
-      if (fragment === bytes.length) this.#waiting.shift();
-      else this.#waiting[0] = bytes.subarray(fragment);
-      this.#waitingBytes -= fragment;
-      socket.write(bufferOf(bytes, 0, fragment));
+      const from = this.#offset;
+      const isShared = this.#shared.has(bytes);
+      // What the socket holds counts for each connection.
+      const to = Math.min(bytes.length, from + (isShared ? smallBytes : fragmentBytes));
+      if (isShared) this.#shared.dequeued(bytes, from, to);
+      if (to === bytes.length) this.#waiting.shift();
+      this.#offset = to === bytes.length ? 0 : to;
+      this.#waitingBytes -= to - from;
+      socket.write(bufferOf(bytes, from, to - from));
     }
     this.refresh();
   }
@@ -88,6 +127,10 @@ export class Output {
 
   /** Drops the queued output. */
   clear(): void {
+    for (const bytes of this.#waiting) {
+      if (this.#shared.has(bytes)) this.#shared.dequeued(bytes, this.#offset, bytes.length);
+      this.#offset = 0;
+    }
     this.#waiting = [];
     this.#small = undefined;
     this.#waitingBytes = 0;

@@ -20,6 +20,7 @@ import { ClientScheduler } from './client-scheduler.ts';
 import { CommandBudget } from './command-budget.ts';
 import { Connection, type ConnectionHost, type Executor, type RetirePoint } from './connection.ts';
 import type { ServerLimits } from './limits.ts';
+import { SharedChunks } from './output.ts';
 import { Refusals } from './refusals.ts';
 import { TicketPool } from './reply-queue.ts';
 import { ServerStatistics } from './statistics.ts';
@@ -68,6 +69,7 @@ export class RespServer implements ConnectionHost {
   readonly tickets: TicketPool = new TicketPool();
   readonly scheduler: ClientScheduler;
   readonly budget: CommandBudget;
+  readonly sharedChunks: SharedChunks = new SharedChunks();
   readonly log: Log;
   overfull = false;
   isUnderMemoryPressure = false;
@@ -127,7 +129,7 @@ export class RespServer implements ConnectionHost {
 
   /** Total input and output buffered for all connections. */
   get bufferedBytes(): number {
-    return this.#bufferedBytes;
+    return this.#bufferedBytes - this.sharedChunks.surplusBytes;
   }
 
   /** The open connections, oldest first. */
@@ -286,9 +288,9 @@ export class RespServer implements ConnectionHost {
   buffered(difference: number): void {
     this.#bufferedBytes += difference;
     const { bufferedBytesMax } = this.limits;
-    this.overfull = this.#bufferedBytes > bufferedBytesMax;
-    this.isUnderMemoryPressure = this.#bufferedBytes > bufferedBytesMax / 2;
-    if (this.#bufferedBytes > bufferedBytesMax * evictionFactor) this.#evict(bufferedBytesMax);
+    this.overfull = this.bufferedBytes > bufferedBytesMax;
+    this.isUnderMemoryPressure = this.bufferedBytes > bufferedBytesMax / 2;
+    if (this.bufferedBytes > bufferedBytesMax * evictionFactor) this.#evict(bufferedBytesMax);
   }
 
   /**
@@ -313,7 +315,7 @@ export class RespServer implements ConnectionHost {
   #evict(bytesMax: number): void {
     const largest = [...this.#connections.values()].sort((a, b) => b.bufferedBytes - a.bufferedBytes);
     for (const connection of largest) {
-      if (this.#bufferedBytes <= bytesMax) return;
+      if (this.bufferedBytes <= bytesMax) return;
       connection.disconnect('client-evicted-for-memory', { bufferedBytes: connection.bufferedBytes });
     }
   }

@@ -3,7 +3,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { ByteWriter } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import { Output } from '../../../src/server/output.ts';
+import { Output, SharedChunks } from '../../../src/server/output.ts';
 import { until } from '../../support/wait.ts';
 
 async function withPair(run: (serverSide: Socket, clientSide: Socket) => Promise<void>): Promise<void> {
@@ -81,3 +81,32 @@ test('many small replies to a client that does not read cost their bytes, not a 
     const grown = after.heapUsed + after.external - before.heapUsed - before.external;
     assert.ok(grown < 30_000_000, `${grown} bytes for 700,000`);
   }));
+
+test('a chunk that several queues hold counts once, until the last has sent or dropped it', () => {
+  const shared = new SharedChunks();
+  const queues = Array.from({ length: 3 }, () => {
+    // It is full after each write.
+    const socket = {
+      writableLength: 0,
+      writableNeedDrain: false,
+      write: () => (socket.writableNeedDrain = true),
+    };
+    return { socket, output: new Output(socket as unknown as Socket, shared) };
+  });
+  const counted = (): number =>
+    queues.reduce((sum, { output }) => sum + output.queuedBytes, -shared.surplusBytes);
+  const finish = ({ socket, output }: (typeof queues)[number]): void => {
+    while (!output.handedOver) {
+      socket.writableNeedDrain = false;
+      output.pump();
+    }
+  };
+  const chunk = new Uint8Array(1_000_000);
+  for (const { output } of queues) output.sendChunks([chunk, new Uint8Array(10)]);
+  assert.equal(counted(), 1_000_030);
+  queues[0]!.output.clear();
+  finish(queues[1]!);
+  assert.equal(counted(), 1_000_010);
+  finish(queues[2]!);
+  assert.deepEqual([counted(), shared.has(chunk)], [0, false]);
+});
