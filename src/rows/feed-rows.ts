@@ -12,6 +12,7 @@
  */
 
 import { ByteReader, type ByteString, ByteWriter, bytesOf, readU16, transientWriter } from '../base/bytes.ts';
+import { STEP_ITEMS, type Steps } from '../base/steps.ts';
 import type { HlcReading } from '../causality/hlc.ts';
 import { FEED_KEY_PREFIX, hashTagOf } from '../ring/internal-keys.ts';
 import { type FeedPosition, POSITION_MAX, positionAt, readingOf, slotOfPosition } from './feed-position.ts';
@@ -71,7 +72,7 @@ export type CommandName = (typeof COMMAND_NAMES)[number];
 export interface FeedCommand {
   readonly database: number;
   readonly name: CommandName;
-  /** Without the name. */
+  /** Without the name. Each access may decode them again. */
   readonly args: readonly Uint8Array[];
 }
 
@@ -82,6 +83,14 @@ export interface FeedRecord {
   readonly time: number;
   readonly commands: readonly FeedCommand[];
 }
+
+export interface StoredRecord extends FeedRecord {
+  /** Its size in its row. */
+  readonly bytes: number;
+}
+
+/** A command with more arguments decodes them on demand. A million of them would take over 100 MiB of the heap. */
+const decodedArgumentsMax = 16;
 
 export const FRAGMENT_MAX = 0xffff;
 const fragmentBytes = 512 * 1024;
@@ -151,42 +160,62 @@ export function encodeFeedRow(
 ): { readonly rowKey: RowKey; readonly row: Row }[] {
   const contentBytes = records.reduce((sum, { length }) => sum + length, 6);
   const count = Math.ceil(contentBytes / fragmentBytes);
-  const writer = transientWriter(2 + contentBytes);
+  const fragments: { readonly rowKey: RowKey; readonly row: Row }[] = [];
+  // All fragments pass through one buffer, which saves a large record a whole copy.
+  const writer = transientWriter(2 + Math.min(contentBytes, fragmentBytes));
+  const endFragment = (): void => {
+    const rowKey = feedRowKeyOf(slot, reading, fragments.length);
+    const timestamp = { ...reading, actor: slot, counter: fragments.length };
+    const row = encodeRow(rowKey, { kind: KIND_STRING, value: writer.view(), expireAt: 0 }, timestamp);
+    fragments.push({ rowKey, row });
+    writer.length = 2;
+  };
   writer.u16(count);
   writer.u48(Math.floor(wall));
-  for (const piece of records) writer.raw(piece);
-  const bytes = writer.view();
-  const header = bytes.slice(0, 2);
-  return Array.from({ length: count }, (_, fragment) => {
-    // The header of a later fragment overwrites bytes that the previous row has already copied.
-    const value = bytes.subarray(fragment * fragmentBytes, 2 + (fragment + 1) * fragmentBytes);
-    value.set(header);
-    const rowKey = feedRowKeyOf(slot, reading, fragment);
-    const timestamp = { ...reading, actor: slot, counter: fragment };
-    return { rowKey, row: encodeRow(rowKey, { kind: KIND_STRING, value, expireAt: 0 }, timestamp) };
-  });
+  for (let piece of records) {
+    for (let room = 2 + fragmentBytes - writer.length; piece.length > room; room = fragmentBytes) {
+      writer.raw(piece.subarray(0, room));
+      piece = piece.subarray(room);
+      endFragment();
+    }
+    writer.raw(piece);
+  }
+  endFragment();
+  return fragments;
 }
 
 /** Returns the records of a row. They refer to its bytes. @param fragments all of them, in order */
-export function decodeFeedRow(fragments: readonly Row[]): FeedRecord[] {
-  const reader = new ByteReader(contentOf(fragments));
+export function* decodeFeedRow(fragments: readonly Row[]): Steps<StoredRecord[]> {
+  const reader = new ByteReader(yield* contentOf(fragments));
   const time = reader.u48();
-  const records: FeedCommand[][] = [];
-  while (reader.remaining > 0) records.push(readCommands(reader.blobReader()));
+  const records: Pick<StoredRecord, 'bytes' | 'commands'>[] = [];
+  for (let count = 0; reader.remaining > 0;) {
+    const own = reader.blobReader();
+    const commands: FeedCommand[] = [];
+    records.push({ bytes: own.remaining, commands });
+    while (own.remaining > 0) {
+      commands.push(readCommand(own));
+      if (++count % STEP_ITEMS === 0) yield;
+    }
+  }
   const last = positionOfRow(fragments[0]!);
   const first = last.sequence - records.length + 1;
-  return records.map((commands, at) => ({
+  return records.map(({ bytes, commands }, at) => ({
     position: { time: last.time, sequence: first + at },
     time,
     commands,
+    bytes,
   }));
 }
 
-function contentOf(fragments: readonly Row[]): Uint8Array {
+function* contentOf(fragments: readonly Row[]): Steps<Uint8Array> {
   const pieces = fragments.map((row) => row.subarray(ROW_HEADER_BYTES + 2));
   if (pieces.length === 1) return pieces[0]!;
   const writer = new ByteWriter(pieces.reduce((sum, { length }) => sum + length, 0));
-  for (const piece of pieces) writer.raw(piece);
+  for (const piece of pieces) {
+    writer.raw(piece);
+    yield;
+  }
   return writer.view();
 }
 
@@ -213,20 +242,31 @@ export function writeLargeValue(writer: ByteWriter, value: Uint8Array): number {
 
 const emptyHeader = new Uint8Array(ROW_HEADER_BYTES);
 
-function readArgument(reader: ByteReader): Uint8Array {
+/** Moves the reader to the bytes of an argument, and returns their length. */
+function beginArgument(reader: ByteReader): number {
   const length = reader.u32();
   if (length >= largeValueFlag) reader.skip(ROW_HEADER_BYTES);
-  return reader.raw(length % largeValueFlag);
+  return length % largeValueFlag;
 }
 
-function readCommands(reader: ByteReader): FeedCommand[] {
-  const commands: FeedCommand[] = [];
-  while (reader.remaining > 0) {
-    const database = reader.u8();
-    const name = COMMAND_NAMES[reader.u8()]!;
-    const args: Uint8Array[] = [];
-    for (let left = reader.u32(); left > 0; left--) args.push(readArgument(reader));
-    commands.push({ database, name, args });
-  }
-  return commands;
+function readArguments(reader: ByteReader, count: number): Uint8Array[] {
+  const args = new Array<Uint8Array>(count);
+  for (let at = 0; at < count; at++) args[at] = reader.raw(beginArgument(reader));
+  return args;
+}
+
+function readCommand(reader: ByteReader): FeedCommand {
+  const database = reader.u8();
+  const name = COMMAND_NAMES[reader.u8()]!;
+  const count = reader.u32();
+  if (count <= decodedArgumentsMax) return { database, name, args: readArguments(reader, count) };
+  const { bytes, offset } = reader;
+  for (let left = count; left > 0; left--) reader.skip(beginArgument(reader));
+  return {
+    database,
+    name,
+    get args() {
+      return readArguments(new ByteReader(bytes, offset), count);
+    },
+  };
 }

@@ -12,7 +12,7 @@
 
 import { bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
-import type { Steps } from '../../base/steps.ts';
+import { forEachInSteps, type Steps } from '../../base/steps.ts';
 import {
   CursorExpired,
   type FeedCommand,
@@ -285,7 +285,7 @@ export class ReplicaLink {
       if (page === undefined) continue;
       for (const { position, commands } of page.records) {
         if (!filter.lacks(position)) continue;
-        for (const command of commands) this.#inspect(command);
+        yield* forEachInSteps(commands, (command) => this.#inspect(command));
         for (const chunk of encoder.encode(commands)) yield* sender.send(chunk, backlogBytes);
       }
       cursor = page.cursor;

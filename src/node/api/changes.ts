@@ -3,9 +3,9 @@
 import { type ByteString, byteString } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
 import { type FeedPosition, positionText } from '../../rows/feed-position.ts';
-import type { FeedCommand, FeedRecord } from '../../rows/feed-rows.ts';
+import type { FeedCommand, FeedRecord, StoredRecord } from '../../rows/feed-rows.ts';
 
-export type { FeedCommand, FeedRecord };
+export type { FeedCommand, FeedRecord, StoredRecord };
 
 export interface FeedOptions {
   /** Records are kept for this many milliseconds, and a little longer. */
@@ -58,14 +58,15 @@ export interface FeedRead {
   readonly isWanted?: () => boolean;
 }
 
-export interface FeedPage {
+/** Readers share the records, and the list of them if their pages are equal. So what is derived from either can be memoized. */
+export interface FeedPage<Record extends FeedRecord = FeedRecord> {
   /** In order. If it is empty, the cursor was at the end: after every write that this node had acknowledged before the read. */
-  readonly records: readonly FeedRecord[];
+  readonly records: readonly Record[];
   /** The `after` of the next read. It may be later than the last record. */
   readonly cursor: FeedPosition;
 }
 
-export type FeedPageDone = (error: CodedError | undefined, page: FeedPage | undefined) => void;
+export type FeedPageDone = (error: CodedError | undefined, page: FeedPage<StoredRecord> | undefined) => void;
 export type FeedChangeDone = (error: CodedError | undefined) => void;
 
 export interface ChangesApi {
@@ -99,8 +100,17 @@ export class CursorExpired extends CodedError {
   }
 }
 
+/** Returns true for a record that readers share, and false for a copy that was made for one of them. */
+export function isStored(record: FeedRecord): record is StoredRecord {
+  return 'bytes' in record;
+}
+
 /** Returns the key of a command, without its database. FLUSHDB and FLUSHALL have none. */
+export function keyArgumentOf(name: FeedCommand['name'], args: FeedCommand['args']): Uint8Array | undefined {
+  return args[name === 'XGROUP' ? 1 : 0];
+}
+
 export function keyOfCommand({ name, args }: FeedCommand): ByteString | undefined {
-  const key = args[name === 'XGROUP' ? 1 : 0];
+  const key = keyArgumentOf(name, args);
   return key && byteString(key);
 }

@@ -255,7 +255,7 @@ export class Services {
       wake,
     );
     this.changes = new ChangeFeed(
-      contextWith({ policies, inFlight, throttle, groups }),
+      contextWith({ policies, inFlight, steps: shared.steps, throttle, groups }),
       storage,
       (update, done) => this.state.change(update, done),
     );

@@ -83,7 +83,10 @@ class World {
     const read: ChangesApi['read'] = ({ after, waitMs }, done) => {
       const answer = (): boolean => {
         const from = typeof after === 'string' ? this.end : after.time;
-        const records = this.records.filter(({ position }) => position.time > from).slice(0, 2);
+        const records = this.records
+          .filter(({ position }) => position.time > from)
+          .slice(0, 2)
+          .map((record) => ({ ...record, bytes: 0 }));
         if (from < this.floor) done(new CursorExpired(at(from), at(this.floor)), undefined);
         else done(undefined, { records, cursor: records.at(-1)?.position ?? at(this.end) });
         return true;

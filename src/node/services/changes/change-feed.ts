@@ -25,21 +25,15 @@ import {
 import type { Entries } from '../../cluster/state/cluster-state.ts';
 import type { ChangesContext } from './dependencies.ts';
 import { disabled, enabled, inEpoch, settled, trimmed } from './feed-edits.ts';
-import { FeedReader } from './feed-reader.ts';
+import { FeedReaders } from './feed-reader.ts';
 import { FeedRetention } from './feed-retention.ts';
 import { findEnd } from './group-pages.ts';
 
-const readersMax = 1024;
 /** The interval between checks of the floor. */
 const upkeepEveryMs = 250;
 /** A node's turn to change the setting lasts this long, and this many round trips. */
 const turn = { ms: 50, roundTrips: 8 } as const;
 
-const errorTooManyReaders = new CodedError(
-  'overloaded',
-  'none',
-  `${readersMax} readers follow the change feed at this node; use another node`,
-);
 const errorUnsettled = new CodedError(
   'quorum-unreachable',
   'unknown',
@@ -56,7 +50,7 @@ export class ChangeFeed implements ChangesApi, NodeListener {
   readonly retention: FeedRetention;
   readonly #context: ChangesContext;
   readonly #changeState: (update: MetadataUpdate, done: PolicyDone) => void;
-  readonly #readers: Set<FeedReader> = new Set();
+  readonly #readers: FeedReaders;
   #waiters: Waiter[] = [];
   #setting: FeedSetting = FEED_NEVER_USED;
   /** Infinite while this node is raising the floor. */
@@ -71,6 +65,7 @@ export class ChangeFeed implements ChangesApi, NodeListener {
   ) {
     this.#context = context;
     this.#changeState = changeState;
+    this.#readers = new FeedReaders(context);
     this.retention = new FeedRetention(context, storage);
     context.policies.onMetadata(() => this.#follow(context.policies.feed));
   }
@@ -129,21 +124,12 @@ export class ChangeFeed implements ChangesApi, NodeListener {
   }
 
   read(read: FeedRead, done: FeedPageDone): void {
-    if (this.#readers.size >= readersMax) {
-      done(errorTooManyReaders, undefined);
-      return;
-    }
-    const reader = new FeedReader(this.#context, read, (error, page) => {
-      this.#readers.delete(reader);
-      done(error, page);
-    });
-    this.#readers.add(reader);
-    reader.attempt();
+    this.#readers.add(read, done);
   }
 
   tick(now: number): void {
     if (this.#setting.generation === 0) return;
-    for (const reader of [...this.#readers]) reader.tick(now);
+    this.#readers.tick(now);
     if (this.#waiters.length > 0) this.#answerWaiters(now);
     if (now >= this.#upkeepAt) this.#keepFloor(now);
   }
@@ -201,7 +187,7 @@ export class ChangeFeed implements ChangesApi, NodeListener {
   }
 
   stop(): void {
-    for (const reader of [...this.#readers]) reader.stop();
+    this.#readers.stop();
     for (const { done } of this.#waiters.splice(0)) done(errorUnsettled);
   }
 }

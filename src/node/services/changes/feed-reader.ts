@@ -1,22 +1,50 @@
-/** One read of the change feed. It tries again after a transient failure, and polls while it waits for a record. */
+/**
+ * The reads of the change feed at this node. A read that the cache cannot answer joins a queue, and one round of requests serves all
+ * readers of that queue. Each queue has at most one round in flight.
+ *
+ * | Queue | Its readers | Its round begins |
+ * |---|---|---|
+ * | `end` | are known to be at the end of the feed | when the poll is due |
+ * | `latest` | ask where the feed ends | at once |
+ * | one for each other cursor | have that cursor | in turn, `cursorRoundsMax` at a time |
+ *
+ * A round takes its readers from the queue before it sends anything. So it began after their reads, and may give them an empty page
+ * (see `FeedPage`). The cache never does.
+ */
 
 import { CodedError } from '../../../base/errors.ts';
-import { compareFeedPositions, type FeedPosition } from '../../../rows/feed-position.ts';
+import type { Steps } from '../../../base/steps.ts';
+import { compareFeedPositions, type FeedPosition, positionText } from '../../../rows/feed-position.ts';
 import {
   CursorExpired,
   FeedOff,
   type FeedPage,
   type FeedPageDone,
   type FeedRead,
+  type StoredRecord,
 } from '../../api/changes.ts';
 import type { ChangesContext } from './dependencies.ts';
 import { mayHaveLostRecords } from './feed-edits.ts';
-import { findEnd, readPage } from './group-pages.ts';
+import { awaited, type FetchedPage, findEnd, type PageRequest, readPage } from './group-pages.ts';
+import { PageCache } from './page-cache.ts';
 
-/** The pause after an empty page or a failure. A poll of idle groups costs a message for each, and no entry. */
+const readersMax = 1024;
+/** The interval between polls, and the pause after a failure. A poll of idle groups costs a message for each, and no entry. */
 const pauseMs = 20;
 const pageBytesDefault = 1024 * 1024;
+/** Bounds the bytes in flight for the readers that are behind. */
+const cursorRoundsMax = 4;
 
+const errorTooManyReaders = new CodedError(
+  'overloaded',
+  'none',
+  `${readersMax} readers follow the change feed at this node; use another node`,
+);
+const errorNoTurn = new CodedError(
+  'unavailable',
+  'none',
+  'the reads of the change feed at this node are slow or failing; try again',
+);
 const errorStarting = new CodedError(
   'unavailable',
   'none',
@@ -28,88 +56,219 @@ const errorStopping = new CodedError(
   'the node is stopping; continue from the same cursor at another node',
 );
 
-export class FeedReader {
-  readonly #context: ChangesContext;
-  readonly #read: FeedRead;
-  readonly #done: FeedPageDone;
-  readonly #waitUntil: number;
-  #after: FeedRead['after'];
-  /** When the next attempt is due. It is infinite during an attempt, and after the end. */
-  #dueAt = Number.POSITIVE_INFINITY;
-  /** When the attempts began to fail. */
-  #failingSince: number | undefined = undefined;
-  #isOver = false;
+interface Reader {
+  readonly read: FeedRead;
+  readonly done: FeedPageDone;
+  readonly waitUntil: number;
+  /** It advances while the read finds no record. */
+  after: FeedRead['after'];
+  /** `near-end`: a cached page ended at its cursor. `at-end`: one of its own rounds has found no record, so it may get an empty page. */
+  place: 'unknown' | 'near-end' | 'at-end';
+  /** When it joined its queue, or last failed. */
+  since: number;
+  /** When the first of its failed attempts began. */
+  failingSince: number | undefined;
+}
 
-  constructor(context: ChangesContext, read: FeedRead, done: FeedPageDone) {
+export class FeedReaders {
+  readonly #context: ChangesContext;
+  /** Each is in one queue, in one round, or in `#failed`. */
+  readonly #readers: Set<Reader> = new Set();
+  /** Oldest first. */
+  readonly #queues: Map<string, Reader[]> = new Map();
+  /** The queues that have a round in flight. */
+  readonly #rounds: Set<string> = new Set();
+  /** They try again after a pause. Oldest first. */
+  readonly #failed: Reader[] = [];
+  readonly #cache = new PageCache();
+  /** That of the cached pages. */
+  #generation = 0;
+  #pollAt = 0;
+
+  constructor(context: ChangesContext) {
     this.#context = context;
-    this.#read = read;
-    this.#done = done;
-    this.#after = read.after;
-    this.#waitUntil = context.now() + (read.waitMs ?? 0);
+  }
+
+  get size(): number {
+    return this.#readers.size;
+  }
+
+  add(read: FeedRead, done: FeedPageDone): void {
+    if (this.#readers.size >= readersMax) {
+      done(errorTooManyReaders, undefined);
+      return;
+    }
+    const { after, waitMs = 0 } = read;
+    const since = this.#context.now();
+    const waitUntil = since + waitMs;
+    const reader: Reader = { read, done, waitUntil, after, place: 'unknown', since, failingSince: undefined };
+    this.#readers.add(reader);
+    if (this.#tryWithoutRound(reader)) return;
+    if (reader.place === 'near-end' && waitMs < pauseMs) this.#pollAt = 0;
+    this.#enqueue(reader, since);
+    this.#beginRounds();
   }
 
   tick(now: number): void {
-    if (now >= this.#dueAt) this.attempt();
-  }
-
-  attempt(): void {
-    const context = this.#context;
-    const { isOn, isSettled, floor } = context.policies.feed;
-    const { countMax, bytesMax = pageBytesDefault } = this.#read;
-    const after = this.#after;
-    const beganAt = context.now();
-    this.#dueAt = Number.POSITIVE_INFINITY;
-    if (!isOn) this.#end(new FeedOff());
-    else if (!isSettled || mayHaveLostRecords(context.policies.feed, context.topology.epoch))
-      this.#failed(errorStarting, beganAt);
-    else if (after === 'latest') findEnd(context, (end) => this.#onEnd(end, beganAt));
-    else if (after !== 'oldest' && compareFeedPositions(after, floor) < 0)
-      this.#end(new CursorExpired(after, floor));
-    else {
-      const request = { after: after === 'oldest' ? floor : after, countMax, bytesMax };
-      readPage(context, request, (page) => this.#onPage(page, beganAt));
-    }
-  }
-
-  #onEnd(end: FeedPosition | CodedError, beganAt: number): void {
-    this.#onPage(end instanceof CodedError ? end : { records: [], cursor: end }, beganAt);
-  }
-
-  #onPage(page: FeedPage | CodedError, beganAt: number): void {
-    const now = this.#context.now();
-    if (page instanceof CursorExpired && this.#after !== 'oldest') this.#end(page);
-    else if (page instanceof CodedError) this.#failed(page, beganAt);
-    else if (page.records.length > 0 || now >= this.#waitUntil || this.#read.isWanted?.() === false)
-      this.#end(page);
-    else {
-      this.#after = page.cursor;
-      this.#failingSince = undefined;
-      this.#dueAt = Math.min(now + pauseMs, this.#waitUntil);
-    }
-  }
-
-  /** A reader of the oldest records also tries again if the floor has risen meanwhile. */
-  #failed(error: CodedError, beganAt: number): void {
-    const { now, limits, inFlight } = this.#context;
-    this.#failingSince ??= beganAt;
-    const isLate = now() - this.#failingSince >= limits.requestTimeoutMs;
-    if (inFlight.closed) this.stop();
-    else if (isLate || this.#read.isWanted?.() === false)
-      this.#end(
-        new CodedError(error instanceof CursorExpired ? 'unavailable' : error.code, 'none', error.message),
-      );
-    else this.#dueAt = now() + pauseMs;
+    this.#cache.expire(now);
+    while (now >= (this.#failed[0]?.since ?? Infinity) + pauseMs) this.#enqueue(this.#failed.shift()!, now);
+    this.#beginRounds();
   }
 
   stop(): void {
-    this.#end(errorStopping);
+    this.#queues.clear();
+    for (const reader of [...this.#readers]) this.#end(reader, errorStopping);
   }
 
-  #end(result: FeedPage | CodedError): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    this.#dueAt = Number.POSITIVE_INFINITY;
-    if (result instanceof CodedError) this.#done(result, undefined);
-    else this.#done(undefined, result);
+  /** Returns true if the feed's setting or the cache has ended this attempt. */
+  #tryWithoutRound(reader: Reader): boolean {
+    const { policies, topology } = this.#context;
+    const { isOn, isSettled, floor, generation } = policies.feed;
+    const { after } = reader;
+    if (generation !== this.#generation) this.#cache.expire(Infinity);
+    this.#generation = generation;
+    if (!isOn) this.#end(reader, new FeedOff());
+    else if (!isSettled || mayHaveLostRecords(policies.feed, topology.epoch))
+      this.#fail(reader, errorStarting);
+    else if (after === 'latest') return false;
+    else if (after !== 'oldest' && compareFeedPositions(after, floor) < 0)
+      this.#end(reader, new CursorExpired(after, floor));
+    else {
+      const { records, cursor, isWhole } = this.#cache.read(requestOf(reader, floor));
+      if (records.length > 0) this.#end(reader, { records, cursor });
+      else if (after !== 'oldest') {
+        reader.after = cursor;
+        if (isWhole && reader.place === 'unknown') reader.place = 'near-end';
+      }
+      return records.length > 0;
+    }
+    return true;
   }
+
+  #enqueue(reader: Reader, now: number): void {
+    if (!this.#readers.has(reader)) return;
+    const { after, place } = reader;
+    const name = place !== 'unknown' ? 'end' : typeof after === 'string' ? after : positionText(after);
+    reader.since = now;
+    this.#queues.getOrInsert(name, []).push(reader);
+  }
+
+  #beginRounds(): void {
+    const { now, limits } = this.#context;
+    const rounds = this.#rounds;
+    if (now() >= this.#pollAt) this.#begin('end');
+    this.#begin('latest');
+    for (const [name, readers] of this.#queues) {
+      if (name === 'end' || name === 'latest' || rounds.has(name)) continue;
+      const count = rounds.size - Number(rounds.has('end')) - Number(rounds.has('latest'));
+      if (count < cursorRoundsMax) this.#begin(name);
+      else if (now() < readers[0]!.since + limits.requestTimeoutMs) break;
+      else {
+        // Without a majority, each round lasts until its timeout. The last queue would wait for all of them.
+        this.#queues.delete(name);
+        for (const reader of readers) this.#fail(reader, errorNoTurn);
+      }
+    }
+  }
+
+  #begin(name: string): void {
+    const readers = this.#queues.get(name);
+    if (readers === undefined || this.#rounds.has(name)) return;
+    this.#queues.delete(name);
+    this.#rounds.add(name);
+    if (name === 'end') this.#pollAt = this.#context.now() + pauseMs;
+    this.#context.steps.run(this.#round(name, readers));
+  }
+
+  /** It pauses after each answer, because the reader's callback encodes and sends the page. */
+  *#round(name: string, queued: readonly Reader[]): Steps<void> {
+    const context = this.#context;
+    const [{ generation }, { epoch }] = [context.policies.feed, context.topology];
+    const readers: Reader[] = [];
+    try {
+      for (const reader of queued) {
+        if (this.#tryWithoutRound(reader)) yield;
+        else readers.push(reader);
+      }
+      // The readers were checked before those pauses. In another generation, their records could have a gap.
+      if (generation !== context.policies.feed.generation || epoch !== context.topology.epoch)
+        throw errorStarting;
+      // The next round begins in a later iteration, or all the queues that the cache serves would be answered in this one.
+      if (readers.length === 0) yield (resume) => resume();
+      else if (name === 'latest') {
+        const end = yield* awaited<FeedPosition>((done) => findEnd(context, done));
+        for (const reader of readers) this.#onPage(reader, { records: [], cursor: end }, true);
+      } else yield* this.#fetch(readers);
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      for (const reader of readers) this.#fail(reader, error);
+    }
+    this.#rounds.delete(name);
+    this.#beginRounds();
+  }
+
+  /** Reads one page from the least cursor, and gives each reader its part. */
+  *#fetch(readers: readonly Reader[]): Steps<void> {
+    const context = this.#context;
+    const { floor, generation } = context.policies.feed;
+    const page = yield* readPage(context, readers.map((reader) => requestOf(reader, floor)).reduce(merged));
+    const isEmpty = page.records.length === 0;
+    if (generation === this.#generation) this.#cache.add(page, context.now());
+    // More records are likely, so the first reader that returns need not wait for the poll.
+    if (!isEmpty && page.isWhole) this.#pollAt = 0;
+    const pages: readonly FetchedPage[] = [page];
+    for (const reader of readers) {
+      const part = this.#cache.read(requestOf(reader, floor), pages);
+      this.#onPage(reader, part, isEmpty);
+      if (part.records.length > 0) yield;
+    }
+  }
+
+  /** @param isEnd the round has found no record at all. Otherwise records may follow a page that has none for this reader */
+  #onPage(reader: Reader, { records, cursor }: FeedPage<StoredRecord>, isEnd: boolean): void {
+    const now = this.#context.now();
+    if (isEnd) reader.place = 'at-end';
+    const mayBeEmpty = reader.place === 'at-end';
+    if (records.length > 0 || (mayBeEmpty && (now >= reader.waitUntil || reader.read.isWanted?.() === false)))
+      this.#end(reader, { records, cursor });
+    else {
+      reader.after = cursor;
+      reader.failingSince = undefined;
+      this.#enqueue(reader, now);
+    }
+  }
+
+  /** If the floor has risen meanwhile, a reader of the oldest records tries again. So does one that shared the round with an older cursor. */
+  #fail(reader: Reader, error: CodedError): void {
+    const { now, limits, inFlight } = this.#context;
+    const { after, read } = reader;
+    const isExpiry = error instanceof CursorExpired;
+    reader.failingSince ??= reader.since;
+    reader.since = now();
+    if (isExpiry && typeof after !== 'string' && compareFeedPositions(error.floor, after) > 0)
+      this.#end(reader, new CursorExpired(after, error.floor));
+    else if (inFlight.closed) this.#end(reader, errorStopping);
+    else if (now() - reader.failingSince >= limits.requestTimeoutMs || read.isWanted?.() === false)
+      this.#end(reader, new CodedError(isExpiry ? 'unavailable' : error.code, 'none', error.message));
+    else this.#failed.push(reader);
+  }
+
+  #end(reader: Reader, result: FeedPage<StoredRecord> | CodedError): void {
+    if (!this.#readers.delete(reader)) return;
+    if (result instanceof CodedError) reader.done(result, undefined);
+    else reader.done(undefined, result);
+  }
+}
+
+function requestOf({ after, read }: Reader, floor: FeedPosition): PageRequest {
+  const { countMax, bytesMax = pageBytesDefault } = read;
+  return { after: typeof after === 'string' ? floor : after, countMax, bytesMax };
+}
+
+function merged(one: PageRequest, other: PageRequest): PageRequest {
+  return {
+    after: compareFeedPositions(one.after, other.after) <= 0 ? one.after : other.after,
+    countMax: Math.max(one.countMax, other.countMax),
+    bytesMax: Math.max(one.bytesMax, other.bytesMax),
+  };
 }

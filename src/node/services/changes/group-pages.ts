@@ -1,6 +1,7 @@
 /** Asks the leaders of all groups for their part of the change feed, and merges their answers. */
 
 import { CodedError } from '../../../base/errors.ts';
+import type { Steps } from '../../../base/steps.ts';
 import { compareReadings, type HlcReading } from '../../../causality/hlc.ts';
 import {
   compareFeedPositions,
@@ -17,7 +18,7 @@ import {
   positionOfRow,
 } from '../../../rows/feed-rows.ts';
 import { compareRowTimestamps, type Row } from '../../../rows/row.ts';
-import { CursorExpired, type FeedPage, type FeedRecord } from '../../api/changes.ts';
+import { CursorExpired, type FeedPage, type StoredRecord } from '../../api/changes.ts';
 import { timestampNow } from '../../cluster/identity/timestamps.ts';
 import { decodeGroupChanges, type GroupChanges } from '../../logged/feed/feed-control.ts';
 import { feedSlotsOf } from '../../logged/feed/feed-slots.ts';
@@ -28,7 +29,7 @@ import type { ChangesContext } from './dependencies.ts';
 export type Done<T> = (result: T | CodedError) => void;
 
 const rowsPerGroupMax = 4096;
-const bytesPerGroupMin = 64 * 1024;
+export const bytesPerGroupMin = 64 * 1024;
 const bytesPerGroupMax = 4 * 1024 * 1024;
 
 const errorFragments = new CodedError(
@@ -133,13 +134,35 @@ export interface PageRequest {
   readonly bytesMax: number;
 }
 
-/** Reads the records up to the least position that all groups have reached. @param atLeast for a second round */
-export function readPage(
+/** All records after `after`, up to the cursor. */
+export interface FetchedPage extends FeedPage<StoredRecord> {
+  readonly after: FeedPosition;
+  /** No limit has cut it short, so its cursor was the end of the feed. */
+  readonly isWhole: boolean;
+}
+
+/** Returns the result of a request. @throws CodedError */
+export function* awaited<T>(request: (done: Done<T>) => void): Steps<T> {
+  let result: T | CodedError | undefined;
+  yield (resume) =>
+    request((answer) => {
+      result = answer;
+      resume();
+    });
+  if (result instanceof CodedError) throw result;
+  return result!;
+}
+
+/**
+ * Reads the records up to the least position that all groups have reached. It may exceed the request's limits.
+ * @param atLeast for a second round
+ * @throws CodedError
+ */
+export function* readPage(
   context: ChangesContext,
   request: PageRequest,
-  done: Done<FeedPage>,
   atLeast?: HlcReading,
-): void {
+): Steps<FetchedPage> {
   const { after, countMax } = request;
   const round = new Round(context, atLeast);
   const bytesMax = Math.min(
@@ -147,38 +170,36 @@ export function readPage(
     Math.max(bytesPerGroupMin, Math.ceil(request.bytesMax / round.groups.length)),
   );
   const range = { after, fragment: FRAGMENT_MAX, rowsMax: Math.min(countMax, rowsPerGroupMax), bytesMax };
-  round.askAll(range, (answers) => {
-    if (answers instanceof CodedError) return done(answers);
-    const floor = answers.map((answer) => answer.floor).reduce(laterPosition);
-    if (compareFeedPositions(after, floor) < 0) return done(new CursorExpired(after, floor));
-    const page = merge(answers, request);
-    // An idle group is behind the others' rows. Raising its time costs it an entry, so that is done only if there are such rows.
-    const isHeldBack =
-      !(page instanceof CodedError) &&
-      page.records.length === 0 &&
-      answers.some(({ rows }) => rows.length > 0);
-    if (isHeldBack) readPage(context, request, done, latestOf(answers));
-    else done(page);
-  });
+  const answers = yield* awaited<readonly GroupChanges[]>((done) => round.askAll(range, done));
+  const floor = answers.map((answer) => answer.floor).reduce(laterPosition);
+  if (compareFeedPositions(after, floor) < 0) throw new CursorExpired(after, floor);
+  const page = yield* merge(answers, after);
+  // An idle group is behind the others' rows. Raising its time costs it an entry, so that is done only if there are such rows.
+  const isHeldBack = page.records.length === 0 && answers.some(({ rows }) => rows.length > 0);
+  return isHeldBack ? yield* readPage(context, request, latestOf(answers)) : page;
 }
 
-function merge(answers: readonly GroupChanges[], { after, countMax }: PageRequest): FeedPage | CodedError {
+function* merge(answers: readonly GroupChanges[], after: FeedPosition): Steps<FetchedPage> {
   const reach = answers
     .map(({ isWhole, resolved, rows }) => (isWhole ? positionAt(resolved) : positionOfRow(rows.at(-1)!)))
     .reduce((a, b) => (compareFeedPositions(a, b) < 0 ? a : b));
-  const records: FeedRecord[] = [];
+  const records: StoredRecord[] = [];
   let fragments: Row[] = [];
   for (const row of answers.flatMap(({ rows }) => rows).sort(compareRowTimestamps)) {
     if (compareFeedPositions(positionOfRow(row), reach) > 0) break;
     const isOfSameRow = compareFeedPositions(positionOfRow(row), positionOfRow(fragments[0] ?? row)) === 0;
-    if (!isOfSameRow || fragmentOfRow(row) !== fragments.length) return errorFragments;
+    if (!isOfSameRow || fragmentOfRow(row) !== fragments.length) throw errorFragments;
     fragments.push(row);
     if (!isLastFragment(row)) continue;
-    for (const record of decodeFeedRow(fragments)) {
-      if (compareFeedPositions(record.position, after) <= 0) continue;
-      if (records.push(record) === countMax) return { records, cursor: record.position };
-    }
+    for (const record of yield* decodeFeedRow(fragments))
+      if (compareFeedPositions(record.position, after) > 0) records.push(record);
     fragments = [];
+    yield;
   }
-  return { records, cursor: laterPosition(after, reach) };
+  return {
+    after,
+    records,
+    cursor: laterPosition(after, reach),
+    isWhole: answers.every(({ isWhole }) => isWhole),
+  };
 }

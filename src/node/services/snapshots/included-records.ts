@@ -1,5 +1,6 @@
 /** Collects the records of the change feed that a snapshot has beyond a cursor. A record's row is in the entry of its writes, so it has both or neither. */
 
+import { runToEnd } from '../../../base/steps.ts';
 import { compareFeedPositions, type FeedPosition } from '../../../rows/feed-position.ts';
 import { decodeFeedRow, fragmentOfRow, isLastFragment } from '../../../rows/feed-rows.ts';
 import type { Row } from '../../../rows/row.ts';
@@ -20,7 +21,7 @@ export class IncludedRecords {
     if (fragmentOfRow(row) !== this.#fragments.length) return;
     this.#fragments.push(row);
     if (!isLastFragment(row)) return;
-    for (const { position } of decodeFeedRow(this.#fragments))
+    for (const { position } of runToEnd(decodeFeedRow(this.#fragments)))
       if (compareFeedPositions(position, this.after) > 0) this.#positions.push(position);
     this.#fragments = [];
   }

@@ -367,7 +367,9 @@ describe('the order', () => {
     const feed = new Fixture({ nodes: 5 });
     feed.run(...sets);
     for (const id of ['n3', 'n4', 'n5']) feed.cluster.kill(id);
-    assert.throws(() => feed.page({ after: 'oldest' }), { outcome: 'none' });
+    assert.throws(() => feed.page({ after: 'oldest' }, 'n2'), { outcome: 'none' });
+    // n1 has the records in its cache, but cannot know that no others follow them.
+    assert.throws(() => feed.page(), { outcome: 'none' });
   });
 });
 
