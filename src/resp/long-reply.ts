@@ -84,13 +84,19 @@ export class ChunkWriter {
 }
 
 /** Encodes a bulk string. It is a single chunk, because chunks end between values. */
-export function* encodedBulk(bytes: Uint8Array): Steps<EncodedReply> {
-  const header = bytesOf(`$${bytes.length}\r\n`);
-  const chunk = new Uint8Array(header.length + bytes.length + 2);
+export function* encodedBulk(content: Uint8Array | readonly Uint8Array[]): Steps<EncodedReply> {
+  const parts = content instanceof Uint8Array ? [content] : content;
+  const length = parts.reduce((sum, part) => sum + part.length, 0);
+  const header = bytesOf(`$${length}\r\n`);
+  const chunk = new Uint8Array(header.length + length + 2);
   chunk.set(header);
-  for (let at = 0; at < bytes.length; at += chunkBytes) {
-    chunk.set(bytes.subarray(at, at + chunkBytes), header.length + at);
-    yield;
+  let offset = header.length;
+  for (const bytes of parts) {
+    for (let at = 0; at < bytes.length; at += chunkBytes) {
+      chunk.set(bytes.subarray(at, at + chunkBytes), offset + at);
+      yield;
+    }
+    offset += bytes.length;
   }
   chunk.set(bytesOf('\r\n'), chunk.length - 2);
   return new EncodedReply([chunk]);

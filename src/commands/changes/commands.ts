@@ -1,13 +1,16 @@
 /** DURE.CHANGES: turns the change feed on and off, describes it, and reads it. */
 
 import { type ByteString, bytesOf } from '../../base/bytes.ts';
+import { memoizedSteps } from '../../base/memoized.ts';
+import type { Steps } from '../../base/steps.ts';
 import type { FeedChangeDone, FeedOptions, FeedRead, FeedRecord } from '../../node/api/changes.ts';
-import { mapReply, OK, type RespValue } from '../../resp/value.ts';
+import { ChunkWriter } from '../../resp/long-reply.ts';
+import { type EncodedReply, mapReply, OK } from '../../resp/value.ts';
 import { parsePosition, positionText } from '../../rows/feed-position.ts';
 import { clampedIntegerOf, integerFrom, isWord, refuse, syntaxError } from '../arguments.ts';
 import { ERROR_NOT_POSITIVE, ERROR_TIMEOUT_NEGATIVE, errorReply } from '../error-replies.ts';
 import type { Call, HandlerTable } from '../table/command.ts';
-import { readForCall, replyWithin } from './read-for-call.ts';
+import { encodedList, readForCall, replyWithin } from './read-for-call.ts';
 import { PAGE_RECORDS_MAX, visibleStatus } from './visible-feed.ts';
 
 const errorCursor = errorReply(
@@ -67,13 +70,20 @@ function afterOf(call: Call): FeedRead['after'] {
   return parsePosition(call.text(2)) ?? refuse(errorCursor);
 }
 
-function recordReply({ position, time, commands }: FeedRecord): RespValue {
-  return [
-    positionText(position),
-    time,
-    commands.map(({ database, name, args }) => [database, name, ...args]),
-  ];
-}
+const recordReply = memoizedSteps(function* ({ position, time, commands }: FeedRecord): Steps<EncodedReply> {
+  const writer = new ChunkWriter();
+  writer.header('array', 3);
+  writer.value(positionText(position));
+  writer.value(time);
+  writer.header('array', commands.length);
+  for (const { database, name, args } of commands) {
+    writer.value([database, name, ...args]);
+    yield;
+  }
+  return writer.end();
+});
+
+const recordsReply = memoizedSteps((records: readonly FeedRecord[]) => encodedList(records, recordReply));
 
 function read(call: Call): void {
   const { args } = call;
@@ -88,9 +98,9 @@ function read(call: Call): void {
     else syntaxError();
   }
   if (waitMs < 0) refuse(ERROR_TIMEOUT_NEGATIVE);
-  readForCall(call, { after, countMax, waitMs }, ({ cursor, records }) =>
-    replyWithin(call, [positionText(cursor), records.map(recordReply)], records),
-  );
+  readForCall(call, { after, countMax, waitMs }, function* ({ cursor, records }) {
+    replyWithin(call, [positionText(cursor), yield* recordsReply(records)], records);
+  });
 }
 
 export const CHANGES_HANDLERS: HandlerTable = {

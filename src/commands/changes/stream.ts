@@ -1,9 +1,11 @@
 /** XREAD and XRANGE on `FEED_KEY`. An entry has the fields `time` and `commands`, and the record's position as its id. */
 
 import { bytesOf, isTextAt } from '../../base/bytes.ts';
-import { memoized } from '../../base/memoized.ts';
-import { FeedOff, type FeedRead, type FeedRecord } from '../../node/api/changes.ts';
-import { ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
+import { memoized, memoizedSteps } from '../../base/memoized.ts';
+import type { Steps } from '../../base/steps.ts';
+import { FeedOff, type FeedPage, type FeedRead, type FeedRecord } from '../../node/api/changes.ts';
+import { ChunkWriter } from '../../resp/long-reply.ts';
+import { EncodedReply, ErrorReply, NULL_ARRAY, type RespValue } from '../../resp/value.ts';
 import {
   compareFeedPositions,
   type FeedPosition,
@@ -21,8 +23,8 @@ import { strictIdOf } from '../streams/ids.ts';
 import type { Call, Command, Handler } from '../table/command.ts';
 import { keysOf } from '../table/key-specs.ts';
 import { FEED_KEY } from './feed-key.ts';
-import { readForCall, replyOfFeedError, replyWithin } from './read-for-call.ts';
-import { commandsJson } from './record-json.ts';
+import { encodedList, readForCall, replyOfFeedError, replyWithin } from './read-for-call.ts';
+import { commandsBulk } from './record-json.ts';
 import { PAGE_RECORDS_MAX } from './visible-feed.ts';
 
 /** The limit on the JSON of an XRANGE reply with several entries. */
@@ -37,11 +39,14 @@ const errorLongRange = errorReply(
   `ERR the range of ${FEED_KEY} has more than ${rangeBytesMax} bytes; read it in pages, with a smaller COUNT`,
 );
 
-type Entry = readonly [id: string, fields: readonly ['time', string, 'commands', string]];
-
-function entryOf({ position, time, commands }: FeedRecord): Entry {
-  return [positionText(position), ['time', String(time), 'commands', commandsJson(commands)]];
+function* entryOf(record: FeedRecord): Steps<RespValue> {
+  return [
+    positionText(record.position),
+    ['time', String(record.time), 'commands', yield* commandsBulk(record)],
+  ];
 }
+
+const entriesOf = memoizedSteps((records: readonly FeedRecord[]) => encodedList(records, entryOf));
 
 function positionOf(id: StreamId): FeedPosition {
   return parsePosition(idText(id))!;
@@ -64,10 +69,10 @@ function xread(call: Call): void {
   const first = isWord(id, '$') ? 'latest' : cursorOf(positionOf(strictIdOf(id)));
   const progressMs = Math.min(progressMsMax, node.changes.status!.retentionMs / 4);
   const deadline = node.monotonic() + (timeoutMs === 0 ? Infinity : (timeoutMs ?? 0));
-  const answer = (records: readonly FeedRecord[]): void => {
-    const found = records.length === 0 ? [] : [[FEED_KEY, records.map(entryOf)] as const];
+  function* answer(records: readonly FeedRecord[]): Steps<void> {
+    const found = records.length === 0 ? [] : [[FEED_KEY, yield* entriesOf(records)] as const];
     replyWithin(call, streamsReply(call, found), records);
-  };
+  }
   const readAfter = (after: FeedRead['after']): void => {
     const leftMs = timeoutMs === undefined ? 0 : Math.max(1, deadline - node.monotonic());
     const read = { after, countMax: Math.min(count, PAGE_RECORDS_MAX), waitMs: Math.min(leftMs, progressMs) };
@@ -77,10 +82,10 @@ function xread(call: Call): void {
         typeof first === 'string'
           ? typeof after !== 'string' && compareFeedPositions(cursor, after) > 0
           : node.wall() - first.time >= progressMs && compareFeedPositions(cursor, first) > 0;
-      if (records.length > 0) answer(records);
-      else if (isCutShort || hasFallenBehind) answer([{ position: cursor, time: cursor.time, commands: [] }]);
-      else if (isOver) answer([]);
-      else readAfter(cursor);
+      if (records.length > 0) return answer(records);
+      if (isCutShort || hasFallenBehind)
+        return answer([{ position: cursor, time: cursor.time, commands: [] }]);
+      return isOver ? answer([]) : readAfter(cursor);
     });
   };
   readAfter(first);
@@ -89,22 +94,23 @@ function xread(call: Call): void {
 /** A short reply means the end of the range, so this reads as many pages as it takes. */
 function xrange(call: Call): void {
   const { from, to, count } = rangeOptionsOf(call.args, false);
-  const entries: Entry[] = [];
-  let bytes = 0;
+  const entries = new ChunkWriter();
+  let [found, bytes] = [0, 0];
   const readAfter = (after: FeedRead['after'], end: FeedPosition): void => {
-    const countMax = Math.min(count - entries.length, PAGE_RECORDS_MAX);
-    const take = ({ records, cursor }: { records: readonly FeedRecord[]; cursor: FeedPosition }): void => {
+    const countMax = Math.min(count - found, PAGE_RECORDS_MAX);
+    function* take({ records, cursor }: FeedPage): Steps<void> {
       const inRange = records.filter(({ position }) => compareFeedPositions(position, end) <= 0);
-      for (const entry of inRange.map(entryOf)) {
-        entries.push(entry);
-        bytes += entry[1][3].length;
+      for (const record of inRange) {
+        bytes += (yield* commandsBulk(record)).length;
+        if (++found > 1 && bytes > rangeBytesMax) refuse(errorLongRange);
+        entries.nested(yield* entryOf(record));
+        yield;
       }
-      if (bytes > rangeBytesMax && entries.length > 1) refuse(errorLongRange);
-      const isOver =
-        records.length === 0 || entries.length === count || compareFeedPositions(cursor, end) >= 0;
-      if (isOver) replyWithin(call, entries, inRange);
+      const isOver = records.length === 0 || found === count || compareFeedPositions(cursor, end) >= 0;
+      if (isOver)
+        replyWithin(call, new EncodedReply([bytesOf(`*${found}\r\n`), ...entries.end().chunks]), inRange);
       else readAfter(cursor, end);
-    };
+    }
     readForCall(call, { after, countMax }, take, end);
   };
   if (count === 0) call.reply(NULL_ARRAY);

@@ -1,7 +1,9 @@
 /** The change feed as one user sees it. Every interface reads the feed through these functions. */
 
 import type { ByteString } from '../../base/bytes.ts';
-import type { CodedError } from '../../base/errors.ts';
+import { CodedError } from '../../base/errors.ts';
+import { memoized } from '../../base/memoized.ts';
+import { filterInSteps, runToEnd, type Steps } from '../../base/steps.ts';
 import type { NodeApi } from '../../node/api/api.ts';
 import {
   type FeedCommand,
@@ -10,7 +12,9 @@ import {
   type FeedRecord,
   type FeedStatus,
   keyOfCommand,
+  type StoredRecord,
 } from '../../node/api/changes.ts';
+import { LARGE_BYTES } from '../../node/api/large-values.ts';
 import { databasePrefix } from '../../ring/databases.ts';
 import { compareFeedPositions, type FeedPosition } from '../../rows/feed-position.ts';
 import type { Account } from '../../users/account.ts';
@@ -22,7 +26,7 @@ import type { CommandLookup } from '../table/command.ts';
 export const PAGE_RECORDS_MAX = 10_000;
 
 export interface FeedReader {
-  readonly node: Pick<NodeApi, 'changes' | 'monotonic'>;
+  readonly node: Pick<NodeApi, 'changes' | 'monotonic' | 'runSteps'>;
   /** Its permissions are consulted for each page, so a change applies to a read that is waiting. */
   readonly account: Account;
   readonly table: CommandLookup;
@@ -33,7 +37,28 @@ export interface VisiblePage extends FeedPage {
   readonly isCutShort: boolean;
 }
 
-export type VisiblePageDone = (error: CodedError | undefined, page: VisiblePage | undefined) => void;
+/** Its steps encode and send the page, and must catch the error of a node that stops. */
+export type VisiblePageDone = (error: CodedError | undefined, page: VisiblePage | undefined) => Steps<void>;
+
+/** For each node, the reader that is handling a large page, and those that wait for it. Each entry resumes its reader. */
+const turnsOf = memoized((_: FeedReader['node']['changes']): (() => void)[] => []);
+
+/**
+ * Large pages are filtered, encoded and sent one at a time. A restricted user needs a copy of its own, and all those copies
+ * would otherwise grow at once, before any limit counts them. A turn never waits for a client.
+ */
+function* inTurn({ node }: FeedReader, steps: Steps<void>): Steps<void> {
+  const turns = turnsOf(node.changes);
+  try {
+    yield (resume) => {
+      if (turns.push(resume) === 1) resume();
+    };
+    yield* steps;
+  } finally {
+    turns.shift();
+    turns[0]?.();
+  }
+}
 
 /** Returns true if no record is hidden from the user. One who may take a snapshot of all databases may also follow their changes. */
 export function seesWholeFeed(account: Account, table: CommandLookup): boolean {
@@ -41,11 +66,11 @@ export function seesWholeFeed(account: Account, table: CommandLookup): boolean {
   return account.meets(ALL_DATA_NEEDS) || account.meets(snapshotNeeds(table));
 }
 
-/** Removes the commands on keys that the user may not read, and the records that have no other. */
-function visibleRecords(
+/** Removes the commands on keys that the user may not read, and the records that have no other. Whatever hides nothing keeps its identity. */
+function* visibleRecords(
   { account, table }: FeedReader,
   records: readonly FeedRecord[],
-): readonly FeedRecord[] {
+): Steps<readonly FeedRecord[]> {
   if (seesWholeFeed(account, table)) return records;
   const reading = feedNeed(table);
   if (!account.meets([reading])) return [];
@@ -55,10 +80,14 @@ function visibleRecords(
     if (key === undefined) return databaseNeed(command.database);
     return { kind: 'value', key: databasePrefix(command.database) + key, via: reading.command };
   };
-  return records.flatMap((record) => {
-    const commands = record.commands.filter((command) => account.meets([needOf(command)]));
-    return commands.length === 0 ? [] : { ...record, commands };
-  });
+  const visible: FeedRecord[] = [];
+  for (const record of records) {
+    const { position, time } = record;
+    const commands = yield* filterInSteps(record.commands, (command) => account.meets([needOf(command)]));
+    if (commands.length === 0) continue;
+    visible.push(commands.length === record.commands.length ? record : { position, time, commands });
+  }
+  return records.every((record, at) => record === visible[at]) ? records : visible;
 }
 
 /**
@@ -82,33 +111,43 @@ export function readVisible(
   const readAfter = (after: FeedRead['after'], countMax: number): void => {
     const leftMs = Math.max(0, deadline - node.monotonic());
     node.changes.read({ ...read, after, countMax, waitMs: leftMs, isWanted: mayContinue }, (error, page) => {
-      if (page === undefined) done(error, undefined);
-      else take(page);
+      if (page === undefined) runToEnd(done(error, undefined));
+      else node.runSteps(handle(page));
     });
   };
+
+  function* handle(page: FeedPage<StoredRecord>): Steps<void> {
+    const isLarge = page.records.reduce((sum, { bytes }) => sum + bytes, 0) > LARGE_BYTES;
+    try {
+      yield* isLarge ? inTurn(reader, take(page)) : take(page);
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      runToEnd(done(error, undefined));
+    }
+  }
 
   /** A small count must not cost a round trip for every few records that are skipped. */
   const skipFrom = (cursor: FeedPosition): void => readAfter(cursor, PAGE_RECORDS_MAX);
 
-  const take = ({ records: all, cursor }: FeedPage): void => {
-    const visible = visibleRecords(reader, all);
-    const records = visible.slice(0, read.countMax);
+  function* take({ records: all, cursor }: FeedPage): Steps<void> {
+    const visible = yield* visibleRecords(reader, all);
+    const records = visible.length > read.countMax ? visible.slice(0, read.countMax) : visible;
     const isAtEnd = all.length === 0 || (end !== undefined && compareFeedPositions(cursor, end) >= 0);
     if (records.length < visible.length)
-      done(undefined, { records, cursor: records.at(-1)!.position, isCutShort: false });
-    else if (records.length > 0 || isAtEnd) done(undefined, { records, cursor, isCutShort: false });
+      yield* done(undefined, { records, cursor: records.at(-1)!.position, isCutShort: false });
+    else if (records.length > 0 || isAtEnd) yield* done(undefined, { records, cursor, isCutShort: false });
     else if (!mayContinue() || (waitMs > 0 && node.monotonic() >= deadline))
-      done(undefined, { records, cursor, isCutShort: true });
+      yield* done(undefined, { records, cursor, isCutShort: true });
     else if (waitMs > 0 || end !== undefined) skipFrom(cursor);
     else {
       // While other users keep writing, no page is empty, so a read that does not wait needs a fixed end.
       node.changes.read({ after: 'latest', countMax: 1 }, (error, latest) => {
         end = latest?.cursor;
-        if (latest === undefined) done(error, undefined);
+        if (latest === undefined) runToEnd(done(error, undefined));
         else skipFrom(cursor);
       });
     }
-  };
+  }
 
   readAfter(read.after, read.countMax);
 }

@@ -50,7 +50,12 @@ export function feedJson(feed: FeedDescription | undefined): FeedJson {
   };
 }
 
+/** Returns a record's JSON up to its commands, which a closing brace must follow. */
+export function recordJsonHead({ position, time }: FeedRecord): string {
+  return `{"id":"${positionText(position)}","time":"${formatTime(time)}","commands":`;
+}
+
 /** Returns one line, without its end. */
-export function recordJson({ position, time, commands }: FeedRecord): string {
-  return `{"id":"${positionText(position)}","time":"${formatTime(time)}","commands":${commandsJson(commands)}}`;
+export function recordJson(record: FeedRecord): string {
+  return `${recordJsonHead(record)}${commandsJson(record.commands)}}`;
 }

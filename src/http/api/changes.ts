@@ -10,14 +10,17 @@
  */
 
 import { Readable } from 'node:stream';
+import { setImmediate } from 'node:timers/promises';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { z } from 'zod';
-import { type ByteString, byteString } from '../../base/bytes.ts';
-import type { FeedPage, FeedRead } from '../../node/api/changes.ts';
+import { type ByteString, ByteWriter, byteString, utf8Bytes } from '../../base/bytes.ts';
+import { runToEnd } from '../../base/steps.ts';
+import { commandsBulk, commandsJsonPieces } from '../../commands/changes/record-json.ts';
+import { type FeedPage, type FeedRead, isStored } from '../../node/api/changes.ts';
 import { parsePosition, positionText } from '../../rows/feed-position.ts';
 import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
-import { type FeedJson, feedJson, recordJson } from './changes-json.ts';
+import { type FeedJson, feedJson, recordJsonHead } from './changes-json.ts';
 import { CHANGES_QUERY, FEED_SETTINGS, type FeedSettings } from './changes-schemas.ts';
 import { bytesOfBase64, bytesOfText } from './key.ts';
 import { Problem, problemBody, problemOf } from './problem.ts';
@@ -33,6 +36,8 @@ export const FEED_ROUTE = '/changes/feed';
 const streamsMax = 128;
 const pageRecordsMax = 1000;
 const pageBytesMax = 256 * 1024;
+/** A stream lets other work run after it has written this much. */
+const writeBytes = 64 * 1024;
 /** An idle stream sends its cursor at this interval, in milliseconds, which also stops proxies from closing it. */
 const idleMs = 15_000;
 const noQuery = z.strictObject({});
@@ -102,15 +107,31 @@ async function follow(
       isWanted: () => isOpen,
     });
   // The first page decides the status. The short wait ends a search for records that the user may read.
-  const first = await read(after, after === 'latest' ? 0 : 1);
+  let first: FeedPage | undefined = await read(after, after === 'latest' ? 0 : 1);
+  let { cursor } = first;
 
-  async function* events(): AsyncGenerator<string> {
-    yield `retry: 1000\n\n${eventsOf(first)}`;
-    try {
-      for (let page = first; isOpen;) {
-        page = await read(page.cursor, idleMs);
-        yield eventsOf(page);
+  async function* writesOf(page: FeedPage, start: string): AsyncGenerator<Uint8Array> {
+    const writer = new ByteWriter();
+    writer.rawText(start);
+    for (const piece of eventsOf(page)) {
+      const bytes = typeof piece === 'string' ? utf8Bytes(piece) : piece;
+      if (bytes.length > 0 && writer.length + bytes.length <= writeBytes) writer.raw(bytes);
+      else {
+        if (writer.length > 0) yield writer.take();
+        if (bytes.length > 0) yield bytes;
+        await setImmediate();
       }
+    }
+    yield writer.view();
+    cursor = page.cursor;
+  }
+
+  async function* events(): AsyncGenerator<string | Uint8Array> {
+    yield* writesOf(first!, 'retry: 1000\n\n');
+    // The stream may last for days, and the page may be large.
+    first = undefined;
+    try {
+      while (isOpen) yield* writesOf(await read(cursor, idleMs), '');
     } catch (error) {
       const problem = problemOf(error);
       if (problem === undefined) throw error;
@@ -122,10 +143,20 @@ async function follow(
   return reply.type('text/event-stream').header('cache-control', 'no-store').send(body);
 }
 
-/** An event without data is not dispatched, but sets the client's `Last-Event-ID`. */
-function eventsOf({ records, cursor }: FeedPage): string {
-  if (records.length === 0) return `id: ${positionText(cursor)}\n\n`;
-  return records
-    .map((record) => `id: ${positionText(record.position)}\ndata: ${recordJson(record)}\n\n`)
-    .join('');
+/** Yields pieces of a bounded size. An event without data is not dispatched, but sets the client's `Last-Event-ID`. */
+function* eventsOf({ records, cursor }: FeedPage): Generator<string | Uint8Array> {
+  if (records.length === 0) yield `id: ${positionText(cursor)}\n\n`;
+  for (const record of records) {
+    yield `id: ${positionText(record.position)}\ndata: ${recordJsonHead(record)}`;
+    if (isStored(record)) {
+      // `readFeed` has encoded it.
+      const bulk = runToEnd(commandsBulk(record)).chunks[0]!;
+      const json = bulk.subarray(bulk.indexOf(0x0a) + 1, -2);
+      for (let at = 0; at < json.length; at += writeBytes) yield json.subarray(at, at + writeBytes);
+    } else {
+      // No other reader shares this copy, so it is encoded only as fast as the client reads.
+      yield* commandsJsonPieces(record.commands);
+    }
+    yield '}\n\n';
+  }
 }

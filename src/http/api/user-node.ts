@@ -8,8 +8,10 @@
 import type { FastifyRequest } from 'fastify';
 import { type ByteString, byteString, bytesOf } from '../../base/bytes.ts';
 import { CodedError } from '../../base/errors.ts';
+import { runToEnd, type Steps } from '../../base/steps.ts';
 import { needsOfCommand } from '../../commands/acl/command-needs.ts';
 import { withoutKeyNames } from '../../commands/acl/hidden-prefixes.ts';
+import { commandsBulk } from '../../commands/changes/record-json.ts';
 import { readVisible, visibleStatus } from '../../commands/changes/visible-feed.ts';
 import { readVersionsAsJson } from '../../commands/collection-json.ts';
 import { canSeePolicy } from '../../commands/dure/policy.ts';
@@ -32,7 +34,13 @@ import type {
   VersionsDone,
   WriteDone,
 } from '../../node/api/api.ts';
-import type { FeedOptions, FeedPage, FeedPageDone, FeedRead, FeedStatus } from '../../node/api/changes.ts';
+import {
+  type FeedOptions,
+  type FeedPage,
+  type FeedRead,
+  type FeedStatus,
+  isStored,
+} from '../../node/api/changes.ts';
 import type { LostDisk } from '../../node/api/lost-majority.ts';
 import { setMaintenance } from '../../node/api/maintenance.ts';
 import {
@@ -444,21 +452,25 @@ export class UserNode implements Pick<PubSubApi, 'subscribe' | 'unsubscribe'> {
     return this.#audited('dure.changes|disable', '', (done) => this.#node.changes.disable(done));
   }
 
-  /** Reads the records that the user may see. The permission is checked again afterwards, because the read may have waited. */
+  /**
+   * Reads the records that the user may see, and encodes those that it shares with other readers (`commandsBulk`). The permission is
+   * checked again afterwards, because the read may have waited.
+   */
   readFeed(read: FeedRead): Promise<FeedPage> {
     const authorize = (): AuditOutcome | undefined => this.#authorize(['dure.changes', 'read', '']);
     authorize();
     return new Promise((resolve, reject) => {
-      const done: FeedPageDone = (error, page) => {
+      function* done(error: CodedError | undefined, page: FeedPage | undefined): Steps<void> {
         try {
           authorize()?.(error?.code);
-          if (page === undefined) reject(error);
-          else resolve(page);
-        } catch (denial) {
-          reject(denial);
+          if (page === undefined) return reject(error);
+          for (const record of page.records) if (isStored(record)) yield* commandsBulk(record);
+          resolve(page);
+        } catch (thrown) {
+          reject(thrown);
         }
-      };
-      if (this.#access === undefined) this.#node.changes.read(read, done);
+      }
+      if (this.#access === undefined) this.#node.changes.read(read, (...result) => runToEnd(done(...result)));
       else
         readVisible(
           { node: this.#node, account: this.#caller.account, table: this.#access.table },

@@ -2,9 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { commandsJsonPieces } from '../../../src/commands/changes/record-json.ts';
 import { samplesOf } from '../../../src/http/metric.ts';
 import { STATUS_METRICS } from '../../../src/http/status-metrics.ts';
 import { changesStatusLines } from '../../../src/main/cli/changes-view.ts';
+import { LARGE_BYTES } from '../../../src/node/api/large-values.ts';
 import { ErrorReply, isNullReply, MapReply, type RespValue } from '../../../src/resp/value.ts';
 import { type Answer, showReply } from '../../support/fake-server.ts';
 import type { PumpedOptions } from '../../support/pumped-cluster.ts';
@@ -15,6 +17,13 @@ import { TopologyCluster } from '../../support/topology-cluster.ts';
 
 type Entry = readonly [id: string, fields: readonly [string, string, string, string]];
 type WireRecord = readonly [id: string, time: number, commands: readonly (readonly RespValue[])[]];
+
+/** Returns a reply with its bulk strings as text. */
+function textsOf(reply: RespValue): RespValue {
+  if (reply instanceof Uint8Array) return Buffer.from(reply).toString();
+  if (reply instanceof MapReply) return new MapReply(reply.pairs.map(([a, b]) => [textsOf(a), textsOf(b)]));
+  return Array.isArray(reply) ? reply.map(textsOf) : reply;
+}
 
 class Fixture {
   readonly cluster: TopologyCluster;
@@ -43,7 +52,7 @@ class Fixture {
 
   replyOf(answer: Answer): RespValue {
     advanceUntil(this.cluster, () => !answer.pending);
-    return answer.reply!;
+    return textsOf(answer.reply!);
   }
 
   pass(ms: number): void {
@@ -197,6 +206,77 @@ describe('a restricted user', () => {
       feed.reader('resetkeys ~z*').askAndWait('dure.changes info'),
       /prefixes\|\*0\|\$9\|uncovered\|\*1\|\$0\|\|$/,
     );
+  });
+});
+
+describe('readers of one record', () => {
+  /** Blocks the readers, and then writes. */
+  function repliesOf(feed: Fixture, readers: readonly PumpedClient[], write: readonly string[]): RespValue[] {
+    const answers = readers.map((reader) => reader.send('xread block 0 streams __changes__ $'));
+    feed.pass(100);
+    feed.run(write);
+    return answers.map((answer) => feed.replyOf(answer));
+  }
+
+  for (const bytes of [100, 100_000, 2 * LARGE_BYTES])
+    it(`share one encoding of its ${bytes} bytes, also with a user from whom it hides nothing`, (t) => {
+      const feed = new Fixture('', { limits: { stepsPerSlice: 1 } });
+      const readers = [feed.reader(), feed.reader(), feed.reader('+@read ~a*')];
+      const encode = t.mock.method(Uint8Array.prototype, 'toBase64');
+      const replies = repliesOf(feed, readers, ['set', 'a', '\x01'.repeat(bytes)]);
+      assert.equal(
+        encode.mock.calls.reduce((sum, call) => sum + (call.this as Uint8Array).length, 0),
+        bytes,
+      );
+      assert.ok(Array.isArray(replies[0]));
+      assert.deepEqual(replies.slice(1), [replies[0], replies[0]]);
+    });
+
+  it('build their own copies of a large one in turn', (t) => {
+    const feed = new Fixture('', { limits: { stepsPerSlice: 1 } });
+    feed.run('acl setuser ann on >x +@read ~b*');
+    const [bob, ann] = [feed.reader('+@read ~a*'), feed.reader()];
+    ann.askAndWait('auth ann x');
+    const encode = t.mock.method(Uint8Array.prototype, 'toBase64');
+    repliesOf(feed, [bob, ann], ['mset', 'a', '\x01'.repeat(LARGE_BYTES), 'b', '\x02'.repeat(LARGE_BYTES)]);
+    assert.match(encode.mock.calls.map((call) => (call.this as Uint8Array)[0]).join(''), /^(1+2+|2+1+)$/);
+  });
+
+  it('get no large page while the client buffers are full', () => {
+    const feed = new Fixture();
+    for (const [bytes, isRefused] of [
+      [LARGE_BYTES / 2, false],
+      [LARGE_BYTES, true],
+    ] as const) {
+      const reader = feed.reader();
+      const answer = reader.send('xread block 0 streams __changes__ $');
+      feed.pass(100);
+      Object.assign(reader.client.session.link, { overfull: true });
+      feed.run(['set', 'a', 'x'.repeat(bytes)]);
+      assert.equal(showReply(feed.replyOf(answer)).startsWith('-TRYAGAIN'), isRefused);
+    }
+  });
+});
+
+describe('the JSON of a long argument', () => {
+  const piecesOf = (value: Uint8Array): string[] => [
+    ...commandsJsonPieces([{ database: 0, name: 'SET', args: [Buffer.from('k'), value] }]),
+  ];
+
+  it('comes in short pieces, which divide no character', () => {
+    for (const shift of [0, 1, 2, 3]) {
+      const text = 'x'.repeat(shift) + '😀'.repeat(50_000);
+      const pieces = piecesOf(Buffer.from(text));
+      assert.equal(JSON.parse(pieces.join(''))[0].args[1], text);
+      assert.ok(pieces.every(({ length }) => length <= 64 * 1024));
+    }
+  });
+
+  it('is base64 if only its last byte is not text', () => {
+    for (const length of [48 * 1024, 48 * 1024 + 1, 200_000]) {
+      const value = Buffer.alloc(length, 'x').fill(0xff, length - 1);
+      assert.deepEqual(JSON.parse(piecesOf(value).join(''))[0].args[1], { base64: value.toString('base64') });
+    }
   });
 });
 
