@@ -104,8 +104,8 @@ export function readVisible(
   const { node, account, table } = reader;
   const { waitMs = 0, isWanted } = read;
   const deadline = node.monotonic() + waitMs;
-  const isPermitted = (): boolean => account.meets([feedNeed(table)]);
-  const mayContinue = (): boolean => isPermitted() && isWanted?.() !== false;
+  const needs = [feedNeed(table)];
+  const mayContinue = (): boolean => account.meets(needs) && isWanted?.() !== false;
   let end = until;
 
   const readAfter = (after: FeedRead['after'], countMax: number): void => {

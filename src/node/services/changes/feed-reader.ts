@@ -14,7 +14,12 @@
 
 import { CodedError } from '../../../base/errors.ts';
 import type { Steps } from '../../../base/steps.ts';
-import { compareFeedPositions, type FeedPosition, positionText } from '../../../rows/feed-position.ts';
+import {
+  compareFeedPositions,
+  type FeedPosition,
+  laterPosition,
+  positionText,
+} from '../../../rows/feed-position.ts';
 import {
   CursorExpired,
   FeedOff,
@@ -25,7 +30,7 @@ import {
 } from '../../api/changes.ts';
 import type { ChangesContext } from './dependencies.ts';
 import { mayHaveLostRecords } from './feed-edits.ts';
-import { awaited, type FetchedPage, findEnd, type PageRequest, readPage } from './group-pages.ts';
+import { awaited, findEnd, type PageRequest, readPage } from './group-pages.ts';
 import { PageCache } from './page-cache.ts';
 
 const readersMax = 1024;
@@ -66,7 +71,7 @@ interface Reader {
   place: 'unknown' | 'near-end' | 'at-end';
   /** When it joined its queue, or last failed. */
   since: number;
-  /** When the first of its failed attempts began. */
+  /** Since when its attempts have failed. */
   failingSince: number | undefined;
 }
 
@@ -133,6 +138,7 @@ export class FeedReaders {
     else if (after === 'latest') return false;
     else if (after !== 'oldest' && compareFeedPositions(after, floor) < 0)
       this.#end(reader, new CursorExpired(after, floor));
+    else if (this.#cache.isEmpty) return false;
     else {
       const { records, cursor, isWhole } = this.#cache.read(requestOf(reader, floor));
       if (records.length > 0) this.#end(reader, { records, cursor });
@@ -150,7 +156,7 @@ export class FeedReaders {
     const { after, place } = reader;
     const name = place !== 'unknown' ? 'end' : typeof after === 'string' ? after : positionText(after);
     reader.since = now;
-    this.#queues.getOrInsert(name, []).push(reader);
+    this.#queues.getOrInsertComputed(name, newQueue).push(reader);
   }
 
   #beginRounds(): void {
@@ -197,7 +203,7 @@ export class FeedReaders {
       if (readers.length === 0) yield (resume) => resume();
       else if (name === 'latest') {
         const end = yield* awaited<FeedPosition>((done) => findEnd(context, done));
-        for (const reader of readers) this.#onPage(reader, { records: [], cursor: end }, true);
+        this.#onEnd(readers, end);
       } else yield* this.#fetch(readers);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
@@ -212,25 +218,32 @@ export class FeedReaders {
     const context = this.#context;
     const { floor, generation } = context.policies.feed;
     const page = yield* readPage(context, readers.map((reader) => requestOf(reader, floor)).reduce(merged));
-    const isEmpty = page.records.length === 0;
     if (generation === this.#generation) this.#cache.add(page, context.now());
+    if (page.records.length === 0) return this.#onEnd(readers, page.cursor);
     // More records are likely, so the first reader that returns need not wait for the poll.
-    if (!isEmpty && page.isWhole) this.#pollAt = 0;
-    const pages: readonly FetchedPage[] = [page];
+    if (page.isWhole) this.#pollAt = 0;
     for (const reader of readers) {
-      const part = this.#cache.read(requestOf(reader, floor), pages);
-      this.#onPage(reader, part, isEmpty);
-      if (part.records.length > 0) yield;
+      const { records, cursor } = this.#cache.read(requestOf(reader, floor), [page]);
+      if (records.length === 0) this.#onNothing(reader, cursor, context.now());
+      else {
+        this.#end(reader, { records, cursor });
+        yield;
+      }
     }
   }
 
-  /** @param isEnd the round has found no record at all. Otherwise records may follow a page that has none for this reader */
-  #onPage(reader: Reader, { records, cursor }: FeedPage<StoredRecord>, isEnd: boolean): void {
+  /** The round has found no record at all. This is the hot path of an idle node. */
+  #onEnd(readers: readonly Reader[], end: FeedPosition): void {
     const now = this.#context.now();
-    if (isEnd) reader.place = 'at-end';
-    const mayBeEmpty = reader.place === 'at-end';
-    if (records.length > 0 || (mayBeEmpty && (now >= reader.waitUntil || reader.read.isWanted?.() === false)))
-      this.#end(reader, { records, cursor });
+    for (const reader of readers) {
+      reader.place = 'at-end';
+      this.#onNothing(reader, typeof reader.after === 'string' ? end : laterPosition(reader.after, end), now);
+    }
+  }
+
+  #onNothing(reader: Reader, cursor: FeedPosition, now: number): void {
+    if (reader.place === 'at-end' && (now >= reader.waitUntil || reader.read.isWanted?.() === false))
+      this.#end(reader, { records: [], cursor });
     else {
       reader.after = cursor;
       reader.failingSince = undefined;
@@ -243,7 +256,8 @@ export class FeedReaders {
     const { now, limits, inFlight } = this.#context;
     const { after, read } = reader;
     const isExpiry = error instanceof CursorExpired;
-    reader.failingSince ??= reader.since;
+    // One long write can outlast a poll, so a reader that is still waiting gets a whole timeout after its first failure.
+    reader.failingSince ??= now() < reader.waitUntil ? now() : reader.since;
     reader.since = now();
     if (isExpiry && typeof after !== 'string' && compareFeedPositions(error.floor, after) > 0)
       this.#end(reader, new CursorExpired(after, error.floor));
@@ -258,6 +272,10 @@ export class FeedReaders {
     if (result instanceof CodedError) reader.done(result, undefined);
     else reader.done(undefined, result);
   }
+}
+
+function newQueue(): Reader[] {
+  return [];
 }
 
 function requestOf({ after, read }: Reader, floor: FeedPosition): PageRequest {

@@ -22,6 +22,10 @@ export class PageCache {
   /** The records that `read` has returned last. */
   #latest: readonly StoredRecord[] = [];
 
+  get isEmpty(): boolean {
+    return this.#pages.length === 0;
+  }
+
   /** An empty page only extends the latest one, so that no gap separates that from the next. */
   add(page: FetchedPage, now: number): void {
     const pages = this.#pages;

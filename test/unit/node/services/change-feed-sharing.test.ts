@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString } from '../../../../src/base/bytes.ts';
+import { CodedError } from '../../../../src/base/errors.ts';
 import { isSteps, runToEnd, thenInSteps } from '../../../../src/base/steps.ts';
 import type { FeedPage, FeedPageDone, FeedRead, StoredRecord } from '../../../../src/node/api/changes.ts';
 import { EffectRecorder } from '../../../../src/node/execution/effects/effect-recorder.ts';
@@ -99,6 +100,25 @@ describe('readers at the end', () => {
       const calls = [1, 2, 3].map(() => feed.begin({ after }));
       for (const call of calls) assert.equal(keysOf(feed.pageOf(call)), '');
       assert.equal(feed.rounds - before, 2);
+    }
+  });
+
+  it('outlast one poll that times out, but not two', () => {
+    const feed = new Fixture();
+    const { environment } = feed.cluster.node('n2').groups;
+    const { requestTimeoutMs } = environment.context.limits;
+    const call = feed.begin({ after: 'latest', waitMs: 60_000 });
+    feed.roundsIn(100);
+    const failures: (() => void)[] = [];
+    const control: typeof environment.control = (_group, _request, done) => {
+      failures.push(() => done(new CodedError('deadline-exceeded', 'none', 'late'), null, undefined));
+    };
+    Object.assign(environment, { control });
+    for (const isDone of [false, true]) {
+      feed.cluster.advance(requestTimeoutMs + 100, 50);
+      failures.pop()!();
+      feed.roundsIn(10);
+      assert.equal(call.isDone, isDone);
     }
   });
 
