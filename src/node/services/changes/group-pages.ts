@@ -29,7 +29,7 @@ import type { ChangesContext } from './dependencies.ts';
 export type Done<T> = (result: T | CodedError) => void;
 
 const rowsPerGroupMax = 4096;
-export const bytesPerGroupMin = 64 * 1024;
+export const bytesPerGroupMin: number = 64 * 1024;
 const bytesPerGroupMax = 4 * 1024 * 1024;
 
 const errorFragments = new CodedError(
