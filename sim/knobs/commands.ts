@@ -4,6 +4,7 @@ import type { Thresholds } from './threshold.ts';
 
 export const COMMAND_THRESHOLDS: Thresholds = {
   'commands/blocking/blocked-clients.ts': { retriesMax: [1, 2] },
+  'commands/changes/record-json.ts': { jsonPieceBytes: [6, 30] },
   'commands/changes/visible-feed.ts': { PAGE_RECORDS_MAX: [1, 3] },
   'commands/collections/collections.ts': { UNPAUSED_ORDER_SIZE_MAX: [0, 3] },
   'commands/dump/restore-steps.ts': {

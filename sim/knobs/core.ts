@@ -97,7 +97,11 @@ export const CORE_THRESHOLDS: Thresholds = {
   'rows/collection-view.ts': { stepBytes: [1, 200] },
   'rows/entry-index.ts': { stepItems: [1, 3] },
   'rows/feed-commands.ts': { ELEMENT_ARGUMENTS_MAX: [2, 4], ELEMENT_BYTES_MAX: [1, 50] },
-  'rows/feed-rows.ts': { fragmentBytes: [40, 150], LARGE_VALUE_BYTES_MIN: [1, 10] },
+  'rows/feed-rows.ts': {
+    fragmentBytes: [40, 150],
+    LARGE_VALUE_BYTES_MIN: [1, 10],
+    decodedArgumentsMax: [0, 2],
+  },
   'rows/hyperloglog.ts': { sparseBytesMax: 'integration/differential' },
   'rows/key.ts': { shortKeyLength: [0, 4] },
   'rows/parts.ts': { objectFieldsMax: [1, 4], bulkEntriesMin: [1, 4], entriesPerPartMin: [1, 2] },

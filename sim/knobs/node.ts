@@ -37,6 +37,7 @@ export const NODE_THRESHOLDS: Thresholds = {
   'node/execution/collections/standby-collections.ts': { partsPerTick: [1] },
   'node/execution/effects/document-effects.ts': { wholeBytesMax: [0, 10], changesMax: [1, 2] },
   // A list may consist of pairs.
+  'node/execution/effects/effect-recorder.ts': { unpausedChangesMax: [0, 2] },
   'node/execution/effects/string-effects.ts': { wholeBytesMax: [0, 10], gapBytesMin: [1, 3] },
   'node/execution/remote/call-codec.ts': { hashedScriptBytesMin: [1], repeatedBytesMax: [0, 3] },
   'node/execution/remote/reply-fragments.ts': {
@@ -138,7 +139,8 @@ export const NODE_THRESHOLDS: Thresholds = {
   'node/repair/tombstones/part-cleaner.ts': { rowsPerPage: [1, 3], writesMax: [2], cleanupsMax: [1] },
   'node/repair/tombstones/sweep.ts': { pageRows: [1, 3], unstoredRowsMax: [1, 3], scrubPageRows: [8, 30] },
 
-  'node/services/changes/feed-reader.ts': { pageBytesDefault: [1, 300] },
+  'node/services/changes/feed-reader.ts': { pageBytesDefault: [1, 300], cursorRoundsMax: [1] },
+  'node/services/changes/page-cache.ts': { cachedPagesMax: [1, 2], cachedBytesMax: [1, 2000] },
   'node/services/changes/feed-retention.ts': { pageRows: [1, 3] },
   'node/services/changes/feed-size.ts': { bucketsWanted: [4] },
   'node/services/changes/group-pages.ts': {
