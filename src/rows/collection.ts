@@ -121,6 +121,8 @@ export class Collection extends CollectionView {
   #undoLog = emptyLog;
   /** The savepoint of the running transaction. */
   #transactionAt = 0;
+  /** The sum of `takeUncountedBytes` since the last write. */
+  #bytesCounted = 0;
   #state: Uint8Array | undefined = undefined;
   /** Every value in the version set that was read is a visible entry; none is dead or metadata. */
   #isAllVisible: boolean;
@@ -288,6 +290,16 @@ export class Collection extends CollectionView {
       this.reader.documentBytes -= this.#forgetDocumentAt(at);
   }
 
+  /**
+   * Returns the bytes that a transaction on a document adds to its batch. The batch writes the document once, but keeps each version
+   * that cannot be freed, such as one that is followed by a new expiry or a delete.
+   */
+  takeUncountedBytes(): number {
+    const counted = this.#bytesCounted;
+    this.#bytesCounted = Math.max(counted, this.bytesToWrite, this.#bytesChanged);
+    return this.#bytesCounted - counted;
+  }
+
   /** Returns the bytes that it frees. */
   #forgetDocumentAt(changes: number): number {
     const entry =
@@ -434,7 +446,7 @@ export class Collection extends CollectionView {
       if (step.name !== undefined) this.#replace(step.after, step.before);
       else if (step.isClear !== undefined) step.undo();
     }
-    if (changes === 0) this.#bytesChanged = this.#indexBytesAdded = 0;
+    if (changes === 0) this.#bytesChanged = this.#indexBytesAdded = this.#bytesCounted = 0;
   }
 
   /** `rowsInSteps` without pauses. */
@@ -516,7 +528,7 @@ export class Collection extends CollectionView {
   }
 
   #endWrite(): void {
-    this.#bytesChanged = this.#indexBytesAdded = 0;
+    this.#bytesChanged = this.#indexBytesAdded = this.#bytesCounted = 0;
     this.#undoLog = emptyLog;
     this.#wasMissing = this.#kind === 0;
     this.#isAllVisible = false;

@@ -8,6 +8,7 @@ import { EXEC_TRANSACTION, PIPELINE_TRANSACTION } from '../../../src/commands/tr
 import { Outline } from '../../../src/json/outline.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
+import { FeedWriter } from '../../../src/node/logged/feed/feed-writes.ts';
 import { OWN_REPLY_LIMITS } from '../../../src/resp/long-reply.ts';
 import { ReplyParser } from '../../../src/resp/reply-parser.ts';
 import { PART_LIMITS } from '../../../src/rows/parts.ts';
@@ -20,7 +21,7 @@ import {
   isExpected,
 } from '../../support/json-transcripts.ts';
 import type { PumpedCluster, PumpedOptions } from '../../support/pumped-cluster.ts';
-import { clusterWithClient, shown } from '../../support/pumped-commands.ts';
+import { awaitReplies, clusterWithClient, shown } from '../../support/pumped-commands.ts';
 import { advanceUntil, directionsOf, holdAll, hop } from '../../support/pumped-faults.ts';
 import { leaderOf, replicaOf } from '../../support/pumped-logs.ts';
 import { OPERATIONS } from '../../support/scripts.ts';
@@ -225,6 +226,36 @@ describe('a JSON command', () => {
     advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
     assert.equal(entries.last.index - before, 1);
     assert.equal(ask('JSON.GET', 'k', '$..n'), `'[${names.map(() => 3)}]'`);
+  });
+
+  const largeText = `[${Array(100).fill(0)},"${'x'.repeat(200_000)}"]`;
+
+  for (const [name, commands] of Object.entries<(at: number) => string[]>({
+    EXPIRE: (at) => ['JSON.NUMINCRBY k .[0] 1', `EXPIRE k ${1000 + at}`],
+    COPY: () => ['COPY k {k}2 REPLACE'],
+  }))
+    it(`ends a batch before the versions that ${name} keeps in it exhaust the memory`, () => {
+      const { cluster, client } = clusterWithClient('n1', {
+        limits: { parts: { ...PART_LIMITS, indexBytesMax: 16_000_000 } },
+      });
+      client.askAndWait(`JSON.SET k $ ${largeText}`);
+      const answers = client.sendAll(Array.from({ length: 60 }, (_, at) => commands(at)).flat());
+      assert.equal(
+        awaitReplies(cluster, answers).find((reply) => reply.startsWith('-')),
+        undefined,
+      );
+    });
+
+  it('ends a batch once its records for the change feed fill it', (t) => {
+    const { cluster, client } = clusterWithClient('n1');
+    assert.equal(client.askAndWait('DURE.CHANGES ENABLE ALL'), '+OK|');
+    cluster.advance(1000);
+    client.askAndWait(`JSON.SET k $ ${largeText}`);
+    const { mock } = t.mock.method(FeedWriter.prototype, 'withRecords');
+    // Each changes so many values that the whole document is recorded.
+    awaitReplies(cluster, client.sendAll(Array(60).fill('JSON.NUMINCRBY k $[*] 1')));
+    const counts = mock.calls.map(({ arguments: [batch] }) => batch.records.length);
+    assert.ok(counts.length > 1 && Math.max(...counts) < 30, `records in each batch: ${counts}`);
   });
 
   it('stops parsing an argument at the size limit', () => {

@@ -375,7 +375,9 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     if (isUnfinished) this.#needRerun();
     job.batch = this;
     this.jobs.push(job);
-    this.bytes += view.bytesWritten + bytesOfReply(reply);
+    // A document counts once in a batch, but each of its changes may be recorded whole for the change feed.
+    const recordBytes = view.effects?.records?.bytes.length ?? 0;
+    this.bytes += Math.max(view.bytesWritten, recordBytes) + bytesOfReply(reply);
     this.#owner.record(job, view, reply, failure);
     return 'ended';
   }

@@ -852,9 +852,8 @@ export class TransactionView implements KeysView {
       // The transaction has finished, so it can no longer be restarted.
       collection.onLost = undefined;
       if (!isChanged(opened)) continue;
-      // The batch writes a document once, however many of its transactions change it.
-      const counted = collection.kind === KIND_JSON && opened.changes > 0 ? opened.bytes : 0;
-      this.bytesWritten += Math.max(0, collection.bytesToWrite - counted);
+      this.bytesWritten +=
+        collection.kind === KIND_JSON ? collection.takeUncountedBytes() : collection.bytesToWrite;
       state.written = { collection, context: collection.state };
     }
   }
