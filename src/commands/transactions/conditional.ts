@@ -249,6 +249,7 @@ class WriteBuffer {
   /** Rolls back the changes to collections. */
   undo(): void {
     for (const { collection, changes } of this.#opened.reverse()) collection.rollBack(changes);
+    this.#view.discardEffects?.();
   }
 
   #command(key: ByteString, tokens: readonly Uint8Array[]): StepResult | undefined {

@@ -229,6 +229,8 @@ export interface KeysView {
   additionKey?: ByteString | undefined;
   /** Call it between commands, so that the change feed has the effects of each. @throws as `collection`; that aborts the transaction */
   endCommand?(): Stepwise<void>;
+  /** Call it if the transaction has undone all its changes, but does not fail. The change feed would otherwise have them. */
+  discardEffects?(): void;
   /** Lets the transaction enlarge this key although the size limit is reached. */
   exemptFromSizeLimit?(key: ByteString): void;
   readonly keyspace: Keyspace;

@@ -25,7 +25,7 @@ export class EffectRecorder {
   records: Records | undefined = undefined;
   readonly #policies: Pick<Policies, 'isInFeed'>;
   readonly #areWritesIndependent: boolean;
-  readonly #out = new EffectWriter();
+  #out = new EffectWriter();
   /** The collections that the running command has opened. */
   #opened: Map<ByteString, Savepoint> | undefined = undefined;
   /** The databases that it has flushed. They are recorded together, so that all of them make one FLUSHALL. */
@@ -65,6 +65,12 @@ export class EffectRecorder {
   flush(database: number): void {
     this.#flushed ??= new Set();
     this.#flushed.add(database);
+  }
+
+  /** Forgets all effects so far. */
+  discard(): void {
+    this.#out = new EffectWriter();
+    this.#opened = this.#flushed = undefined;
   }
 
   /** Returns steps only after a large change of collections. @throws as `Collection.get`. The transaction must then be rolled back */

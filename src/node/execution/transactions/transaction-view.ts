@@ -775,6 +775,10 @@ export class TransactionView implements KeysView {
     return this.effects?.endCommand();
   }
 
+  discardEffects(): void {
+    this.effects?.discard();
+  }
+
   exemptFromSizeLimit(key: ByteString): void {
     if (this.#lane.node.capacity.isLimited) this.#exemptKeys = [...(this.#exemptKeys ?? []), key];
   }

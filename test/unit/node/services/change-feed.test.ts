@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
+import { packArguments } from '../../../../src/base/packed-arguments.ts';
 import {
   CursorExpired,
   type FeedChangeDone,
@@ -186,6 +187,21 @@ describe('a record', () => {
     ]);
     assert.equal(feed.page({ after: 'oldest' }).records.length, 4, 'a flush leaves the feed alone');
     assert.equal(feed.client.askAndWait('SELECT 0', 'DBSIZE'), ':0|');
+  });
+
+  it('has nothing of a conditional transaction that fails after it has changed a collection', () => {
+    const feed = new Fixture();
+    feed.run('SET {t}text x');
+    const add = (count: number): string[] => {
+      const members = Array.from({ length: count }, (_, at) => `m${at}`);
+      return ['{t}set', 'COMMAND', byteString(packArguments(['SADD', ...members].map(bytesOf)))];
+    };
+    // The effects of a long command are derived when it ends, and those of a short one when the next begins.
+    const records = [add(300), [...add(1), ...add(2)]].map(
+      (steps) => feed.run(['DURE.TRANSACT', ...steps, '{t}text', 'INCRBY', '1']).length,
+    );
+    assert.deepEqual([feed.client.askAndWait('EXISTS {t}set'), records], [':0|', [0, 0]]);
+    assert.deepEqual(feed.run(['DURE.TRANSACT', ...add(1)]), ['DEL {t}set; SADD {t}set m0']);
   });
 
   it('is small for a small change of a large value', () => {
