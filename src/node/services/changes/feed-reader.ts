@@ -160,7 +160,9 @@ export class FeedReaders {
   }
 
   #beginRounds(): void {
-    const { now, limits } = this.#context;
+    const { now, limits, inFlight } = this.#context;
+    // No tick may follow, and an aborted round leaves readers in no queue.
+    if (inFlight.closed) this.stop();
     const rounds = this.#rounds;
     if (now() >= this.#pollAt) this.#begin('end');
     this.#begin('latest');
@@ -189,22 +191,19 @@ export class FeedReaders {
   /** It pauses after each answer, because the reader's callback encodes and sends the page. */
   *#round(name: string, queued: readonly Reader[]): Steps<void> {
     const context = this.#context;
-    const [{ generation }, { epoch }] = [context.policies.feed, context.topology];
+    const { generation } = context.policies.feed;
     const readers: Reader[] = [];
     try {
       for (const reader of queued) {
         if (this.#tryWithoutRound(reader)) yield;
         else readers.push(reader);
       }
-      // The readers were checked before those pauses. In another generation, their records could have a gap.
-      if (generation !== context.policies.feed.generation || epoch !== context.topology.epoch)
-        throw errorStarting;
       // The next round begins in a later iteration, or all the queues that the cache serves would be answered in this one.
       if (readers.length === 0) yield (resume) => resume();
       else if (name === 'latest') {
         const end = yield* awaited<FeedPosition>((done) => findEnd(context, done));
         this.#onEnd(readers, end);
-      } else yield* this.#fetch(readers);
+      } else yield* this.#fetch(readers, generation);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       for (const reader of readers) this.#fail(reader, error);
@@ -213,12 +212,16 @@ export class FeedReaders {
     this.#beginRounds();
   }
 
-  /** Reads one page from the least cursor, and gives each reader its part. */
-  *#fetch(readers: readonly Reader[]): Steps<void> {
+  /** Reads one page from the least cursor, and gives each reader its part. @param generation in which the readers were checked */
+  *#fetch(readers: readonly Reader[], generation: number): Steps<void> {
     const context = this.#context;
-    const { floor, generation } = context.policies.feed;
+    const { floor } = context.policies.feed;
     const page = yield* readPage(context, readers.map((reader) => requestOf(reader, floor)).reduce(merged));
-    if (generation === this.#generation) this.#cache.add(page, context.now());
+    // A request that was sent after a pause names the generation and epoch of that time, so its records could follow a gap.
+    const { feed } = context.policies;
+    if (feed.generation !== generation || mayHaveLostRecords(feed, context.topology.epoch))
+      throw errorStarting;
+    this.#cache.add(page, context.now());
     if (page.records.length === 0) return this.#onEnd(readers, page.cursor);
     // More records are likely, so the first reader that returns need not wait for the poll.
     if (page.isWhole) this.#pollAt = 0;

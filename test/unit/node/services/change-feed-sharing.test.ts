@@ -5,28 +5,37 @@ import { describe, it } from 'node:test';
 import { byteString } from '../../../../src/base/bytes.ts';
 import { CodedError } from '../../../../src/base/errors.ts';
 import { isSteps, runToEnd, thenInSteps } from '../../../../src/base/steps.ts';
-import type { FeedPage, FeedPageDone, FeedRead, StoredRecord } from '../../../../src/node/api/changes.ts';
+import type {
+  FeedChangeDone,
+  FeedPage,
+  FeedPageDone,
+  FeedRead,
+  StoredRecord,
+} from '../../../../src/node/api/changes.ts';
 import { EffectRecorder } from '../../../../src/node/execution/effects/effect-recorder.ts';
 import { EffectWriter } from '../../../../src/node/execution/effects/effect-writer.ts';
 import { StepScheduler } from '../../../../src/node/runtime/step-scheduler.ts';
 import { PageCache } from '../../../../src/node/services/changes/page-cache.ts';
 import type { FeedPosition } from '../../../../src/rows/feed-position.ts';
 import { decodeFeedRow, encodeFeedRow } from '../../../../src/rows/feed-rows.ts';
+import type { PumpedOptions } from '../../../support/pumped-cluster.ts';
 import { PumpedClient } from '../../../support/pumped-commands.ts';
 import { OPERATIONS } from '../../../support/scripts.ts';
 import { TopologyCluster } from '../../../support/topology-cluster.ts';
 
-/** Three nodes, and so one group. The readers are at n2. */
+/** By default three nodes, and so one group. The readers are at n2. */
 class Fixture {
-  readonly cluster = new TopologyCluster({ updates: OPERATIONS });
-  readonly client = new PumpedClient(this.cluster, 'n1');
+  readonly cluster: TopologyCluster;
+  readonly client: PumpedClient;
   /** The requests that n2 has made for its readers. */
   rounds = 0;
   /** Those that `isHeld` has kept from being sent. */
   readonly held: (() => void)[] = [];
   isHeld: (after: FeedPosition | undefined) => boolean = () => false;
 
-  constructor() {
+  constructor(options: PumpedOptions = {}) {
+    this.cluster = new TopologyCluster({ updates: OPERATIONS, ...options });
+    this.client = new PumpedClient(this.cluster, 'n1');
     this.cluster.allowGaps();
     this.run('DURE.CHANGES ENABLE');
     this.cluster.advance(1000, 20);
@@ -164,6 +173,62 @@ describe('a reader that is behind', () => {
     assert.deepEqual(costOf({ after: first }), ['k1,k2,k3', 1]);
     feed.run('DURE.CHANGES ENABLE PREFIX k');
     assert.match(feed.cluster.answered(feed.begin({ after: first })).error!.message, /too old/);
+  });
+});
+
+describe('a round', () => {
+  it('returns no records of a generation that begins between its requests', () => {
+    const feed = new Fixture({ nodes: 5 });
+    const { cursor } = feed.page({ after: 'latest' });
+    const answers: (() => void)[] = [];
+    let areAnswersHeld = true;
+    for (const id of ['n1', 'n2', 'n3', 'n4', 'n5']) {
+      const { environment } = feed.cluster.node(id).groups;
+      const send = environment.control.bind(environment);
+      const control: typeof send = (group, request, done) => {
+        // Without an answer to this, the next generation gets no floor.
+        if (request.type === 'feed-end') return;
+        if (request.type !== 'changes' || !areAnswersHeld) send(group, request, done);
+        else send(group, request, (...answer) => answers.push(() => done(...answer)));
+      };
+      Object.assign(environment, { control });
+    }
+    // The idle groups hold this write back, so the round asks again.
+    feed.isHeld = () => areAnswersHeld;
+    const call = feed.begin({ after: cursor });
+    feed.roundsIn(10);
+    feed.run('SET a 1');
+    for (const send of feed.held) send();
+    feed.roundsIn(50);
+    const enabling = feed.cluster.call<FeedChangeDone>('enable');
+    feed.cluster.node('n1').changes.enable({ prefixes: ['b'] }, enabling.done);
+    feed.roundsIn(200);
+    feed.run('SET a 2', 'SET b 1');
+    areAnswersHeld = false;
+    for (const answer of answers) answer();
+    const { error, value } = feed.cluster.answered(call);
+    assert.match(error?.message ?? keysOf(value as FeedPage), /is starting/);
+  });
+
+  it('answers the readers that it has not reached when the node stops serving', () => {
+    const feed = new Fixture({ limits: { stepsPerSlice: 1 } });
+    const [after] = feed.write(2) as [FeedPosition];
+    const calls = Array.from({ length: 10 }, () => feed.begin({ after }));
+    while (!calls[1]!.isDone) feed.cluster.step();
+    assert.equal(calls[9]!.isDone, false);
+    // A node that leaves the cluster does this without stopping its services.
+    feed.cluster.node('n2').groups.environment.context.inFlight.expireAll();
+    assert.ok(calls.every(({ isDone }) => isDone));
+  });
+
+  it('is not awaited by a read that comes after the stop', () => {
+    const feed = new Fixture();
+    feed.write(1);
+    const { cursor } = feed.page();
+    feed.begin({ after: cursor, waitMs: 1000 });
+    feed.cluster.pump();
+    feed.cluster.node('n2').stop();
+    assert.ok(feed.begin({ after: cursor, waitMs: 1000 }).isDone);
   });
 });
 
