@@ -259,6 +259,10 @@ export class Detours implements Transport, TransportHandler {
       route.tick(now);
       if (route.isRoundDue(now)) this.#beginRound(route, now);
       this.#checkRound(route, now);
+      const { round } = route;
+      if (round === undefined) continue;
+      for (const hop of round.takeUnanswered(now, this.#limits.silenceMaxMs / 4))
+        this.#probe(route, round, hop);
     }
   }
 

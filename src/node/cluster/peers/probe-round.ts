@@ -13,6 +13,7 @@ export class ProbeRound {
   readonly #pending: Set<NodeId> = new Set();
   readonly #marginMs: number;
   #endsAt: number;
+  #sentAt: number;
 
   /**
    * @param marginMs a path is clearly slower than the fastest if it takes twice as long, and this much more
@@ -20,7 +21,7 @@ export class ProbeRound {
    */
   constructor(number: number, now: number, marginMs: number, timeoutMs: number) {
     this.number = number;
-    this.startedAt = now;
+    this.startedAt = this.#sentAt = now;
     this.#marginMs = marginMs;
     this.#endsAt = now + timeoutMs;
   }
@@ -33,6 +34,16 @@ export class ProbeRound {
   echo(hop: NodeId, now: number): void {
     if (!this.#pending.delete(hop)) return;
     if (this.echoed.push(hop) === 1) this.#endsAt = now + (now - this.startedAt) + this.#marginMs;
+  }
+
+  /**
+   * Returns the paths on which to probe again, if none has echoed for a while. A connection that has broken since may have lost a
+   * probe or its echo. The round would then outlast the failure detector, and requests would fall back although a path works.
+   */
+  takeUnanswered(now: number, afterMs: number): readonly NodeId[] {
+    if (this.echoed.length > 0 || now - this.#sentAt < afterMs) return [];
+    this.#sentAt = now;
+    return [...this.#pending];
   }
 
   unreachable(hop: NodeId): void {

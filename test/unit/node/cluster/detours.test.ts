@@ -274,6 +274,23 @@ describe('the search for a detour', () => {
     assert.deepEqual(probed, ['m0', 'm1']);
   });
 
+  it('repeats its probes every 250 ms until one is answered, since a connection may have lost them', () => {
+    const { detours, probed, advance } = beginSearch(1);
+    detours.suspect('lost');
+    advance(10);
+    advance(249);
+    assert.deepEqual(probed.splice(0), ['lost', 'm0']);
+    advance(1);
+    assert.deepEqual(probed.splice(0), ['lost', 'm0']);
+    const body = encodeEcho(bytesOf('m0'));
+    detours.frame(
+      'm0',
+      encodeDetourFrame({ type: 'echo', source: 'lost', target: 'self', number: 1, body }, 2),
+    );
+    advance(250);
+    assert.deepEqual([probed, detours.isSearching('lost')], [[], true]);
+  });
+
   it('ends after 250 ms if a send queue stays full', () => {
     const { detours, full, advance } = beginSearch(1);
     full.add('m0');
