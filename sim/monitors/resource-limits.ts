@@ -20,12 +20,13 @@ export function overLimits(machine: Machine, plan: Plan): string[] {
   const check = (what: string, size: number, limit: number): void => {
     if (size > limit) over.push(`${machine.id}: ${size} ${what}, over the limit of ${limit}`);
   };
-  // An update counts once as a waiting request, and again for each key while its read or write is in flight. An
-  // update of a collection may write any number of parts.
+  // An update counts once as a waiting request, and again for each key while its read or write is in flight. A
+  // leader also reads the keys of other origins, and admits `requestsMax` jobs for each member of its group. An update of
+  // a collection may write any number of parts.
   const keysInSlotMax = plan.backups !== undefined ? 3 : hasTwins(plan) ? 2 : 1;
   const keysMax = Math.max(keysInSlotMax, plan.transfers?.accounts ?? 0);
   if (plan.parts === undefined)
-    check('requests in flight', requestsInFlight, (1 + keysMax) * plan.requestsMax);
+    check('requests in flight', requestsInFlight, (1 + keysMax * plan.n) * plan.requestsMax);
   // The table of in-flight requests has its own limit (`src/node/runtime/in-flight-requests.ts`). Each queued
   // update may add a read, a prepare phase and an accept phase. A rebuild also fetches the consensus records
   // of each partition that it compares.
