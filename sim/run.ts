@@ -99,7 +99,7 @@ import { subscribe } from './workloads/subscriber.ts';
 import { hasSubscriberCounts, SubscriberCounts } from './workloads/subscriber-counts.ts';
 import { Transfers } from './workloads/transfers.ts';
 import { Workload } from './workloads/workload.ts';
-import { Cluster, type ClusterConfig, type NodeFactory } from './world/cluster.ts';
+import { Cluster, type ClusterConfig, type Machine, type NodeFactory } from './world/cluster.ts';
 import {
   greatestFlushMark,
   inspectFlushMarks,
@@ -518,8 +518,7 @@ class Run {
     const evictionFindings = this.#eviction?.check() ?? [];
     const scannedAtMs = this.#cluster.present[0]!.clock.wall();
     const { scanned, counted } = this.#list();
-    this.#awaitIdle();
-    leftovers.push(...this.#leftovers());
+    leftovers.push(...this.#awaitIdle());
     // Its transactions would be missing from the states that the listing is compared with.
     backupFindings.push(...(this.#backups?.checkUnderWrites() ?? []));
     const stressFindings = [
@@ -551,7 +550,7 @@ class Run {
     leftovers.push(...(this.#pipelines?.faults ?? []));
     this.#rewrite();
     const feedFindings = this.#feed?.checkAgain() ?? [];
-    this.#quiesce();
+    leftovers.push(...this.#quiesce());
     const stateFindings = [
       ...this.#stateMonitor.awaitConvergence(),
       ...(this.#stateChanges?.check(this.#coverage) ?? []),
@@ -590,7 +589,7 @@ class Run {
       topologies: inspectTopologies(this.#cluster),
       orphans: inspectOrphans(this.#cluster),
       epochConflicts: this.#cluster.wasForced ? [] : [...this.#cluster.epochConflicts],
-      leftovers: [...leftovers, ...this.#leftovers(), ...this.#limitViolations],
+      leftovers: [...leftovers, ...this.#limitViolations],
     };
     const findings = [...ORACLES.flatMap((oracle) => oracle(record)), ...backupFindings, ...evictionFindings];
     findings.push(...(this.#connections?.check(record) ?? []), ...feedFindings, ...subscriberCounts.findings);
@@ -679,10 +678,11 @@ class Run {
   }
 
   /** Waits until nothing is in flight, including read repairs and writes that wait for their last replica. */
-  #quiesce(): void {
+  #quiesce(): string[] {
     this.#advance(300);
-    this.#awaitIdle();
+    const leaks = this.#awaitIdle();
     if (slowdownOf(this.#plan) > 1) this.#awaitFollowers();
+    return leaks;
   }
 
   /** Waits until every replica has stored the rows of the entries that are committed now. A slow one may be seconds behind. */
@@ -699,12 +699,19 @@ class Run {
   }
 
   /**
-   * Waits until no request is in flight. Nodes start background requests at any time, so only one that
-   * outlasts every deadline counts as leaked.
+   * Waits until no request is in flight, and returns a finding for each node that was never idle meanwhile. Nodes start background
+   * requests at any time, so only one that outlasts every deadline counts as leaked.
    */
-  #awaitIdle(): void {
+  #awaitIdle(): string[] {
     const deadline = this.#schedule.now + finalTimeoutMsOf(this.#plan) * 1000;
-    while (this.#schedule.now < deadline && this.#leftovers().length > 0) this.#advance(50);
+    let busy = this.#busyNodes();
+    let neverIdle = busy;
+    while (this.#schedule.now < deadline && busy.size > 0) {
+      this.#advance(50);
+      busy = this.#busyNodes();
+      neverIdle = neverIdle.intersection(busy);
+    }
+    return [...neverIdle].map((id) => `${id} always has requests in flight in an idle cluster`);
   }
 
   /** Waits until no disk has a write in flight. A slow one may need seconds for earlier writes, and would rightly miss a change. */
@@ -885,14 +892,11 @@ class Run {
     return inspectKeys(this.#cluster, table, this.#keys);
   }
 
-  #leftovers(): string[] {
-    const left: string[] = [];
-    for (const machine of this.#cluster.present) {
-      const stats = machine.node?.stats();
-      const inFlight = stats === undefined ? 0 : stats.requestsInFlight + stats.writesUnsettled;
-      if (inFlight > 0)
-        left.push(`${machine.id} still has ${inFlight} requests in flight in an idle cluster`);
-    }
-    return left;
+  #busyNodes(): Set<string> {
+    const isBusy = ({ node }: Machine): boolean => {
+      const stats = node?.stats();
+      return stats !== undefined && stats.requestsInFlight + stats.writesUnsettled > 0;
+    };
+    return new Set(this.#cluster.present.filter(isBusy).map(({ id }) => id));
   }
 }
