@@ -106,14 +106,18 @@ export function readVisible(
   const deadline = node.monotonic() + waitMs;
   const needs = [feedNeed(table)];
   const mayContinue = (): boolean => account.meets(needs) && isWanted?.() !== false;
+  const isBusy = (): boolean => turnsOf(node.changes).length > 1;
   let end = until;
 
   const readAfter = (after: FeedRead['after'], countMax: number): void => {
     const leftMs = Math.max(0, deadline - node.monotonic());
-    node.changes.read({ ...read, after, countMax, waitMs: leftMs, isWanted: mayContinue }, (error, page) => {
-      if (page === undefined) runToEnd(done(error, undefined));
-      else node.runSteps(handle(page));
-    });
+    node.changes.read(
+      { ...read, after, countMax, waitMs: leftMs, isWanted: mayContinue, isBusy },
+      (error, page) => {
+        if (page === undefined) runToEnd(done(error, undefined));
+        else node.runSteps(handle(page));
+      },
+    );
   };
 
   function* handle(page: FeedPage<StoredRecord>): Steps<void> {

@@ -22,6 +22,7 @@ import type { Authenticator } from './authentication.ts';
 import { parseBody } from './body.ts';
 import { type FeedJson, feedJson, recordJsonHead } from './changes-json.ts';
 import { CHANGES_QUERY, FEED_SETTINGS, type FeedSettings } from './changes-schemas.ts';
+import { HeldPages, type PageHolder } from './held-pages.ts';
 import { bytesOfBase64, bytesOfText } from './key.ts';
 import { Problem, problemBody, problemOf } from './problem.ts';
 import { needing, PER_OPERATION } from './route-access.ts';
@@ -43,7 +44,7 @@ const idleMs = 15_000;
 const noQuery = z.strictObject({});
 
 export function addChangesRoutes(app: FastifyInstance, authenticator: Authenticator): void {
-  const streams = { count: 0 };
+  const streams = { count: 0, pages: new HeldPages() };
   app.get(CHANGES_ROUTE, { ...PER_OPERATION, exposeHeadRoute: false }, (request, reply) =>
     follow(authenticator.nodeFor(request), request, reply, streams),
   );
@@ -87,25 +88,23 @@ async function follow(
   node: UserNode,
   request: FastifyRequest,
   reply: FastifyReply,
-  streams: { count: number },
+  streams: { count: number; readonly pages: HeldPages },
 ): Promise<FastifyReply> {
   const after = afterOf(request);
   if (streams.count >= streamsMax)
     throw new Problem('overloaded', `${streamsMax} change streams are open on this node, which is the limit`);
   streams.count++;
-  let isOpen = true;
+  const stream: PageHolder = { isOpen: true, progressAt: 0, close: () => reply.raw.destroy() };
+  const isWanted = (): boolean => stream.isOpen;
   reply.raw.once('close', () => {
     streams.count--;
-    isOpen = false;
+    stream.isOpen = false;
+    streams.pages.release(stream);
   });
   const read = (cursor: FeedRead['after'], waitMs: number): Promise<FeedPage> =>
-    node.readFeed({
-      countMax: pageRecordsMax,
-      bytesMax: pageBytesMax,
-      after: cursor,
-      waitMs,
-      isWanted: () => isOpen,
-    });
+    streams.pages.read(stream, () =>
+      node.readFeed({ countMax: pageRecordsMax, bytesMax: pageBytesMax, after: cursor, waitMs, isWanted }),
+    );
   // The first page decides the status. The short wait ends a search for records that the user may read.
   let first: FeedPage | undefined = await read(after, after === 'latest' ? 0 : 1);
   let { cursor } = first;
@@ -119,6 +118,7 @@ async function follow(
       else {
         if (writer.length > 0) yield writer.take();
         if (bytes.length > 0) yield bytes;
+        stream.progressAt = performance.now();
         await setImmediate();
       }
     }
@@ -131,7 +131,7 @@ async function follow(
     // The stream may last for days, and the page may be large.
     first = undefined;
     try {
-      while (isOpen) yield* writesOf(await read(cursor, idleMs), '');
+      while (stream.isOpen) yield* writesOf(await read(cursor, idleMs), '');
     } catch (error) {
       const problem = problemOf(error);
       if (problem === undefined) throw error;

@@ -56,6 +56,8 @@ export interface FeedRead {
   readonly waitMs?: number;
   /** Asked while the read waits. Once it returns false, the read ends with an empty page. */
   readonly isWanted?: () => boolean;
+  /** While it returns true, earlier pages still wait in memory, and a read that is behind the end fetches no further one. */
+  readonly isBusy?: () => boolean;
 }
 
 /** Readers share the records, and the list of them if their pages are equal. So what is derived from either can be memoized. */

@@ -169,7 +169,7 @@ export class FeedReaders {
     for (const [name, readers] of this.#queues) {
       if (name === 'end' || name === 'latest' || rounds.has(name)) continue;
       const count = rounds.size - Number(rounds.has('end')) - Number(rounds.has('latest'));
-      if (count < cursorRoundsMax) this.#begin(name);
+      if (count < cursorRoundsMax && readers[0]!.read.isBusy?.() !== true) this.#begin(name);
       else if (now() < readers[0]!.since + limits.requestTimeoutMs) break;
       else {
         // Without a majority, each round lasts until its timeout. The last queue would wait for all of them.
