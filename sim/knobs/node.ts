@@ -35,7 +35,11 @@ export const NODE_THRESHOLDS: Thresholds = {
   'node/execution/collections/part-scan.ts': { atOnceBytesMax: [0, 300] },
   'node/execution/collections/recent-parts.ts': { collectionsMax: [1], partsMax: [1, 3] },
   'node/execution/collections/standby-collections.ts': { partsPerTick: [1] },
-  'node/execution/effects/document-effects.ts': { wholeBytesMax: [0, 10], changesMax: [1, 2] },
+  'node/execution/effects/document-effects.ts': {
+    wholeBytesMax: [0, 10],
+    changesMax: [1, 2],
+    comparedWholeBytesMax: [0],
+  },
   // A list may consist of pairs.
   'node/execution/effects/effect-recorder.ts': { unpausedChangesMax: [0, 2] },
   'node/execution/effects/string-effects.ts': { wholeBytesMax: [0, 10], gapBytesMin: [1, 3] },

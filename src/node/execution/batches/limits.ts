@@ -6,6 +6,8 @@ import type { NodeContext } from '../../runtime/context.ts';
 const bytesMax = 4 * 1024 * 1024;
 /** Likewise once its jobs have run for this many milliseconds, as scripts may. */
 const runMsMax = 20;
+/** A large batch takes about as long to commit, so it may run longer. More changes of a large document then share that commit. */
+const extraMsPerByte = 20 / (1024 * 1024);
 
 /** Tells the owner of a batch when to stop adding jobs. A batch always takes its first job. */
 export class RunLimit {
@@ -23,6 +25,6 @@ export class RunLimit {
   }
 
   allows(bytes: number): boolean {
-    return bytes <= bytesMax && this.#context.now() < this.#cutoffAt;
+    return bytes <= bytesMax && this.#context.now() < this.#cutoffAt + bytes * extraMsPerByte;
   }
 }

@@ -1,6 +1,7 @@
 /** Expresses the change of a JSON document as commands on the paths that differ. */
 
 import { type ByteString, byteString, equalBytes } from '../../../base/bytes.ts';
+import { type Difference, differenceOf } from '../../../json/difference.ts';
 import { PATH_BYTES_MAX } from '../../../json/path-parser.ts';
 import {
   type Child,
@@ -19,6 +20,8 @@ import type { Argument, EffectWriter } from './effect-writer.ts';
 const wholeBytesMax = 256;
 /** So is one with more changes than this. */
 const changesMax = 64;
+/** In a longer document, only the innermost value that contains all changes is compared. */
+const comparedWholeBytesMax = 2048;
 /**
  * A change at or below such a name is recorded as a new value of its object. The implementations of JSONPath disagree about escapes, and
  * valkey-json takes a new name for a JSON Pointer, so that adding "user/role" would overwrite `user.role`.
@@ -46,12 +49,26 @@ export function writeDocumentEffects(
   before: JsonText | undefined,
   after: JsonText,
 ): boolean {
-  let changes = changesOf('$', before, after, { bytes: 6 * DOCUMENT_BYTES_MAX, children: 50_000 });
+  const isLong = before !== undefined && after.length > comparedWholeBytesMax;
+  const part = isLong ? differenceOf(before, after, hasUsablePath) : { keys: [], before, after };
+  let changes = changesOf(pathOf(part.keys), part.before, part.after, {
+    bytes: 6 * DOCUMENT_BYTES_MAX,
+    children: 50_000,
+  });
   // A consumer applies one change at a time, so the document must also fit in between.
   if (changes.length > 1 && before!.length + addedBytesOf(changes) > DOCUMENT_BYTES_MAX)
     changes = [['JSON.SET', '$', after]];
   for (const [name, ...args] of changes) out.command(name, key, ...args);
   return changes.some(([name, path]) => name === 'JSON.SET' && path === '$');
+}
+
+function pathOf(keys: Difference['keys']): ByteString {
+  return `$${keys.map((key) => `[${typeof key === 'number' ? key : byteString(key)}]`).join('')}`;
+}
+
+function hasUsablePath(keys: Difference['keys']): boolean {
+  const path = pathOf(keys);
+  return path.length <= PATH_BYTES_MAX && !ambiguousName.test(path);
 }
 
 /** Returns an upper bound. A path has room for the name of a new member. */

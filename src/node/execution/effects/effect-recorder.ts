@@ -92,6 +92,8 @@ export class EffectRecorder {
         this.#checkSize();
         yield step;
       }
+      // The comparison of two documents has no steps of its own.
+      yield;
     }
     this.#writeFlushes();
   }

@@ -2,9 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import * as fc from 'fast-check';
 import { byteString, bytesOf } from '../../../../src/base/bytes.ts';
 import { writeDocumentEffects } from '../../../../src/node/execution/effects/document-effects.ts';
 import type { EffectWriter } from '../../../../src/node/execution/effects/effect-writer.ts';
+import { type Tree, trees } from '../../../support/json-trees.ts';
 import { clusterWithClient } from '../../../support/pumped-commands.ts';
 
 function commandsOf(before: string, after: string): string[][] {
@@ -65,16 +67,39 @@ describe('the comparison of two documents', () => {
     );
   });
 
-  it('does not list the children of a huge array or object', () => {
+  it('finds one change also in a huge array or object', () => {
     const members = Array.from({ length: 100_000 }, (_, at) => `"${at}":0`).join();
-    assert.deepEqual(pathsOf(`{"a":[${zeros(100_000)},0]}`, `{"a":[${zeros(100_000)},1]}`), ['$["a"]']);
-    assert.deepEqual(pathsOf(`{"a":{${members},"n":0}}`, `{"a":{${members},"n":1}}`), ['$["a"]']);
-    assert.deepEqual(pathsOf(`[${zeros(10_000)},0]`, `[${zeros(10_000)},1]`), ['$[10000]']);
+    assert.deepEqual(pathsOf(`{"a":[${zeros(100_000)},0]}`, `{"a":[${zeros(100_000)},1]}`), [
+      '$["a"][100000]',
+    ]);
+    assert.deepEqual(pathsOf(`{"a":{${members},"n":0}}`, `{"a":{${members},"n":10}}`), ['$["a"]["n"]']);
+  });
+
+  it('does not list the children of a huge array', () => {
+    const pathsOfEnds = (count: number): string[] =>
+      pathsOf(`{"a":[0,${zeros(count)},0]}`, `{"a":[1,${zeros(count)},1]}`);
+    assert.deepEqual(pathsOfEnds(100_000), ['$["a"]']);
+    assert.deepEqual(pathsOfEnds(10_000), ['$["a"][0]', '$["a"][10001]']);
   });
 
   it('does not scan a large value again at each of many levels', () => {
-    const nested = (n: number): string => `${'['.repeat(100)}${text(2_000_000)},${n}${']'.repeat(100)}`;
-    const [path] = pathsOf(nested(0), nested(1));
-    assert.match(path!, /^\$(\[0\]){5,20}$/);
+    const nested = (n: number): string =>
+      `[${n},${'['.repeat(100)}${text(2_000_000)},${n}${']'.repeat(100)}]`;
+    assert.match(pathsOf(nested(0), nested(1))[1]!, /^\$\[1\](\[0\]){5,20}$/);
+  });
+
+  it('gives commands that can be replayed, after any change in a long document', async () => {
+    const { client } = clusterWithClient('n1', { nodes: 1, replicas: 1 });
+    const long = (tree: Tree): string =>
+      JSON.stringify({ first: 'x'.repeat(3000), tree, last: [] }).replaceAll('é', 'e');
+    await fc.assert(
+      fc.property(trees, trees, trees, (common, old, changed) => {
+        const [before, after] = [long([common, old]), long([common, changed])];
+        for (const command of [['JSON.SET', 'k', '$', before], ...commandsOf(before, after)])
+          client.askAndWait(command);
+        assert.equal(client.askAndWait('JSON.GET k'), `$${after.length}|${after}|`);
+      }),
+      { numRuns: 500 },
+    );
   });
 });
