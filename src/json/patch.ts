@@ -27,6 +27,8 @@ import { type JsonText, OPEN_ARRAY, QUOTE, rootOf, stringAt } from './spans.ts';
 
 export const PATCH_OPERATIONS_MAX = 1000;
 
+const pathUnitsPerByte = 8;
+
 export const VALUE_OPERATIONS = ['add', 'replace', 'test', 'set', 'increment', 'append', 'merge'] as const;
 
 export type PatchOperation = { readonly path: Pointer } & (
@@ -74,6 +76,7 @@ function parseOperation(patch: Outline, object: number, budget: WorkBudget): Pat
   };
   const string = (name: string): string => {
     const text = member(name);
+    budget.spend((text?.length ?? 0) * pathUnitsPerByte);
     if (text?.[0] === QUOTE) return stringAt(text, rootOf(text));
     throw new JsonError(`expected an object with a string in "${name}"`);
   };

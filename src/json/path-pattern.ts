@@ -14,8 +14,9 @@ export const PATTERN_BYTES_MAX = 512;
 const repetitionsMax = 1000;
 /** Beyond this, RE2 matches without its cache of states. */
 const cacheBytesMax = 256 * 1024;
-/** The most patterns that a path keeps compiled. Any further ones are compiled again and again. */
+/** The most patterns that a path keeps compiled, and their instructions. Any further ones are compiled again and again. */
 const compiledMax = 32;
+const instructionsMax = 50_000;
 const cost = {
   compilation: 50_000,
   instruction: 400,
@@ -30,6 +31,11 @@ const cost = {
 
 /** The compiled patterns of one path, by their text. An invalid one from the document is undefined. */
 export type CompiledPatterns = Map<ByteString, RE2Set | undefined>;
+
+function isFull(patterns: CompiledPatterns): boolean {
+  const instructions = patterns.values().reduce((sum, each) => sum + (each?.prog.numInst() ?? 0), 0);
+  return patterns.size >= compiledMax || instructions > instructionsMax;
+}
 
 /** Serves one `=~` of a path. */
 export class PatternMatcher {
@@ -49,7 +55,7 @@ export class PatternMatcher {
     if (pattern.length - 2 > PATTERN_BYTES_MAX) this.#fail(`it has more than ${PATTERN_BYTES_MAX} bytes`);
     budget.spend(pattern.length + subject.length * cost.character);
     const [known, key] = [this.#compiled, byteString(pattern)];
-    if (known.size >= compiledMax && !known.has(key)) known.delete(known.keys().next().value!);
+    if (!known.has(key) && isFull(known)) known.clear();
     const compiled = known.getOrInsertComputed(key, () => this.#compile(pattern, budget));
     return compiled !== undefined && compiled.match(stringAt(subject, rootOf(subject))).length > 0;
   }

@@ -6,6 +6,7 @@ import type { WorkBudget } from './budget.ts';
 import { DEPTH_MAX, stringText } from './canonical.ts';
 import { JsonError } from './error.ts';
 import type { Outline } from './outline.ts';
+import { PATH_BYTES_MAX } from './path-parser.ts';
 import { COMMA, isContainer, type JsonText, OPEN_ARRAY, type Span, textAt } from './spans.ts';
 
 /** The unescaped member names and array indexes that lead to a value. It is empty for the whole document. */
@@ -20,6 +21,8 @@ export function quoted(text: string): string {
 
 /** @throws JsonError */
 export function parsePointer(text: string): Pointer {
+  if (text.length > PATH_BYTES_MAX)
+    throw new JsonError(`the path ${quoted(text)} has more than ${PATH_BYTES_MAX} characters`);
   if (text !== '' && !text.startsWith('/'))
     throw new JsonError(`the path ${quoted(text)} must be empty or begin with a slash, as in /stock/berlin`);
   const badEscape = text.search(/~(?![01])/);

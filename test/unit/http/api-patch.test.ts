@@ -262,6 +262,7 @@ for (const [type, store] of Object.entries(stores)) {
         const deep = JSON.parse(`${'['.repeat(100)}${']'.repeat(100)}`) as unknown;
         const refused: readonly (readonly [RegExp, readonly object[]])[] = [
           [/too much work/, Array(1000).fill({ op: 'copy', from: '/text', path: '/copy' })],
+          [/more than 16384 characters/, [{ op: 'unset', path: `/${'a'.repeat(16_384)}` }]],
           [/at most 1000 operations/, Array(1001).fill(increment[0])],
           [
             /would have \d+ bytes/,

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { RE2Set } from 're2js';
 import { bytesOf, utf8Bytes, utf8Text } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { runToEnd } from '../../../src/base/steps.ts';
@@ -261,4 +262,15 @@ test('anchored patterns with many optional parts are compiled quickly', () => {
   const before = process.threadCpuUsage();
   assert.deepEqual(matchesOf(text, '$[?@.s=~@.p]'), []);
   assert.ok(process.threadCpuUsage(before).user < 1_000_000, 'less than a second of CPU time');
+});
+
+test('a path keeps few large patterns compiled', (t) => {
+  const compile = t.mock.method(RE2Set.prototype, 'compile');
+  const compilationsFor = (repeats: number): number => {
+    const patterns = ['a', 'b', 'c'].map((letter) => `@=~"(?:${letter.repeat(30)}){${repeats}}"`);
+    compile.mock.resetCalls();
+    matchesOf(json(`["x","y",["${'z'.repeat(1_000_000)}"]]`), `$[?${patterns.join('||')}]`);
+    return compile.mock.callCount();
+  };
+  assert.deepEqual([compilationsFor(10), compilationsFor(1000)], [3, 6]);
 });
