@@ -18,6 +18,12 @@ export class WorkBudget {
   spent = 0;
   #allowed: number = unitsMin;
   #pauseAt: number = firstStepUnits;
+  #beforePause: (() => void) | undefined;
+
+  /** @param beforePause called once, before the first pause. Work that pauses keeps its memory meanwhile, so it may need a turn */
+  constructor(beforePause?: () => void) {
+    this.#beforePause = beforePause;
+  }
 
   /** Call it once for each document and argument. */
   allowFor({ length }: Uint8Array): void {
@@ -36,6 +42,8 @@ export class WorkBudget {
   /** If it returns true, the caller must yield. */
   isPauseDue(): boolean {
     if (this.spent < this.#pauseAt) return false;
+    this.#beforePause?.();
+    this.#beforePause = undefined;
     this.#pauseAt = this.spent + stepUnits;
     return true;
   }

@@ -100,7 +100,7 @@ export function writingDocuments(run: DocumentsRun): Handler {
 /** Runs a command up to its first pause. A `JsonError` becomes its reply, whereas any other `CodedError` ends the whole transaction. */
 function begin(call: Call, run: (budget: Budget) => Steps<RespValue>): Stepwise<RespValue> {
   try {
-    const steps = run(new Budget());
+    const steps = run(new Budget(() => call.data.takeTurn?.()));
     const step = steps.next();
     return step.done === true ? step.value : afterPause(call, steps);
   } catch (error) {

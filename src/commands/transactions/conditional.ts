@@ -236,7 +236,7 @@ class WriteBuffer {
   /** Collections modified in place, with their earlier change counts for rollback. */
   readonly #opened: { readonly collection: Collection; readonly changes: number }[] = [];
   /** Shared by all documents and patches of the transaction. */
-  readonly #budget = new WorkBudget();
+  readonly #budget = new WorkBudget(() => this.#view.takeTurn?.());
   /** Explains the step that has failed. */
   failure: readonly StepResult[] = [];
 

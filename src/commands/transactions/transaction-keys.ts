@@ -183,6 +183,10 @@ export class TransactionKeys implements KeysApi, ValuesView {
     return error;
   }
 
+  takeTurn(): void {
+    this.#try(() => this.#view.takeTurn?.());
+  }
+
   get keyspace(): Keyspace {
     return this.#view.keyspace;
   }

@@ -231,6 +231,11 @@ export interface KeysView {
   endCommand?(): Stepwise<void>;
   /** Call it if the transaction has undone all its changes, but does not fail. The change feed would otherwise have them. */
   discardEffects?(): void;
+  /**
+   * Call it before work pauses that holds much more memory than its rows and arguments. Such transactions run one at a time, and the
+   * others wait without any. @throws KeyNotLoaded if the transaction must start again in its turn
+   */
+  takeTurn?(): void;
   /** Lets the transaction enlarge this key although the size limit is reached. */
   exemptFromSizeLimit?(key: ByteString): void;
   readonly keyspace: Keyspace;
@@ -562,6 +567,8 @@ export interface KeysApi {
   ): void;
   /** Runs work that may be long, between other requests. If the node stops first, a `CodedError` is thrown into it. */
   runSteps(steps: Steps<void>): void;
+  /** See `KeysView`. */
+  takeTurn?(): void;
   /** Bit mask of the enabled keyspace notification classes (`events.ts`); 0 for none. */
   readonly eventClasses: number;
   /**

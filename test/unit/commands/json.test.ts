@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { byteString, bytesOf } from '../../../src/base/bytes.ts';
 import { CodedError } from '../../../src/base/errors.ts';
 import { EXEC_TRANSACTION, PIPELINE_TRANSACTION } from '../../../src/commands/transactions/codec.ts';
+import { WorkBudget } from '../../../src/json/budget.ts';
 import { Outline } from '../../../src/json/outline.ts';
 import type { TransactionFunction } from '../../../src/node/api/api.ts';
 import { EVENTS_METADATA_KEY } from '../../../src/node/api/events.ts';
@@ -176,6 +177,27 @@ describe('a JSON command', () => {
       advanceUntil(cluster, () => !answer.pending);
       assert.equal(shown(answer), reply);
     }
+  });
+
+  it('pauses only in its turn, so that one command at a time holds its matches', () => {
+    const { cluster, ask } = setUp({ limits: { stepsPerSlice: 1 } });
+    const keys = ['a', 'b', 'c', 'd'];
+    for (const key of keys) ask('JSON.SET', key, '$', `[[${Array(400).fill(0)}]]`);
+    const { isPauseDue } = WorkBudget.prototype;
+    const paused: WorkBudget[] = [];
+    WorkBudget.prototype.isPauseDue = function () {
+      return isPauseDue.call(this) && paused.push(this) > 0;
+    };
+    try {
+      const answers = keys.map((key) =>
+        cluster.client('n2').send(`JSON.SET ${key} $[${Array(400).fill(0)}][*] 1`),
+      );
+      advanceUntil(cluster, () => answers.every(({ pending }) => !pending));
+      assert.equal(answers.map(shown).join(''), '+OK|'.repeat(keys.length));
+    } finally {
+      WorkBudget.prototype.isPauseDue = isPauseDue;
+    }
+    assert.equal(paused.filter((budget, at) => budget !== paused[at - 1]).length, keys.length);
   });
 
   for (const nodes of [1, 3])

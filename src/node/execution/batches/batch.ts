@@ -93,6 +93,8 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   bytes = 0;
   /** True once it has been `paused` or `loading`, which may take longer than a request. */
   hasBegunLongWork = false;
+  /** See `KeysView.takeTurn`. At most one of an owner's batches has it, until that ends. */
+  hasTurn = false;
   wakeups: Wakeups<J> | undefined = undefined;
   readonly records: Records[] = [];
   lock: DatabaseLock | undefined = undefined;
@@ -231,6 +233,7 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
   /** Loads the declared keys. They are not worth a guess, since they are known without a run. @throws KeyNotLoaded */
   #declare(transaction: Transaction): void {
     const guesses = this.#guesses;
+    if (transaction.needsTurn && !this.takeTurn()) throw new KeyNotLoaded();
     if (transaction.databases.size > 0 && transaction.databases !== this.lock?.databases) {
       this.#lockDatabases(transaction);
       if (this.#obstacle !== 'none' || this.#earlierUsers !== undefined) throw new KeyNotLoaded();
@@ -494,6 +497,15 @@ export class Batch<J extends BatchJob, L extends ExecutionLane> implements Batch
     this.#footprint.addCollection(size);
     const count = this.#job?.transaction?.argumentCount ?? 0;
     return count > MANY_ARGUMENTS ? count * ARGUMENT_BYTES : 0;
+  }
+
+  takeTurn(): boolean {
+    this.#job!.transaction!.needsTurn = true;
+    const holder = [...this.#owner.running].find((other) => other !== this && other.hasTurn);
+    if (this.mode !== 'long') this.#require('long');
+    else if (holder !== undefined) this.#awaitEndOf(holder);
+    else this.hasTurn = true;
+    return this.hasTurn;
   }
 
   /** Returns the other batch that has locked a key. */

@@ -27,6 +27,7 @@ export interface BatchHandle<J extends BatchJob, L extends ExecutionLane> extend
   readonly deadline: number;
   readonly hasWaited: boolean;
   readonly isStale: boolean;
+  readonly hasTurn: boolean;
   readonly lock: DatabaseLock | undefined;
   /** Its owner sets it in `record`. */
   wakeups: Wakeups<J> | undefined;

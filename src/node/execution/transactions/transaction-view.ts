@@ -300,6 +300,8 @@ export interface BatchKeys {
   open(state: KeyState): void;
   /** Counts a collection that a transaction opens. Returns `Collection.argumentBytes`. @throws CodedError beyond the limit */
   chargeCollection?(size: number): number;
+  /** See `KeysView`. Returns false if the transaction must start again. */
+  takeTurn?(): boolean;
 }
 
 export interface KeyPolicies {
@@ -773,6 +775,10 @@ export class TransactionView implements KeysView {
 
   endCommand(): Stepwise<void> {
     return this.effects?.endCommand();
+  }
+
+  takeTurn(): void {
+    if (this.#keys.takeTurn?.() !== true) throw new KeyNotLoaded();
   }
 
   discardEffects(): void {

@@ -50,6 +50,8 @@ export class Transaction implements KeyPolicies {
   /** See `PreparedTransaction`. */
   readonly areWritesIndependent: boolean;
   isLong = false;
+  /** It has called `KeysView.takeTurn`, so it takes its turn before it runs again. */
+  needsTurn = false;
   /** See `KeysView`. */
   hasWaited = false;
   /** See `RequestOptions`. */
