@@ -6,6 +6,7 @@
 import { assert } from '../base/assert.ts';
 import { BYTES_EMPTY, type ByteString, ByteWriter, byteString } from '../base/bytes.ts';
 import type { WorkBudget } from './budget.ts';
+import { ChildOrder } from './child-order.ts';
 import type { Children } from './children.ts';
 import { Outline } from './outline.ts';
 import { COLON, COMMA, type JsonText, type JsonType, OPEN_ARRAY, OPEN_OBJECT, typeAt } from './spans.ts';
@@ -17,18 +18,16 @@ const memory = { draft: 512, child: 8 };
 const heldBytesMax = 48 * 1024 * 1024;
 /** Copying is this many times faster than scanning. */
 const copiedBytesPerUnit = 8;
+const writtenChildUnits = 64;
 
-/** An array or object that has been entered. Each child has an *ordinal*: its original position, or a later number if it was added. */
+/** An array or object that has been entered. */
 interface Contents {
   readonly originals: Children;
   /** Null for a removed member. */
   readonly entered: Map<number, Draft | null>;
   /** The ordinals of the added members. */
   added: Map<ByteString, number> | undefined;
-  /** The ordinals of the elements, once they differ from their indexes. */
-  order: number[] | undefined;
-  ordinalCount: number;
-  length: number;
+  readonly order: ChildOrder;
   isChanged: boolean;
 }
 
@@ -72,7 +71,7 @@ export class Draft {
 
   /** Returns the number of children of an array or object. */
   length(budget: WorkBudget): number {
-    return this.#enter(budget).length;
+    return this.#enter(budget).order.length;
   }
 
   #enter(budget: WorkBudget): Contents {
@@ -84,9 +83,7 @@ export class Draft {
       originals,
       entered: new Map(),
       added: undefined,
-      order: undefined,
-      ordinalCount: count,
-      length: count,
+      order: new ChildOrder(count),
       isChanged: false,
     };
     return this.#contents;
@@ -95,10 +92,10 @@ export class Draft {
   /** @param key an index, or a name as a canonical JSON string */
   child(key: JsonText | number, budget: WorkBudget): Draft | undefined {
     if (this.#opening !== (typeof key === 'number' ? OPEN_ARRAY : OPEN_OBJECT)) return undefined;
-    const { originals, entered, added, order, length } = this.#enter(budget);
+    const { originals, entered, added, order } = this.#enter(budget);
     const outline = this.#outline;
     let ordinal: number;
-    if (typeof key === 'number') ordinal = key < length ? (order?.[key] ?? key) : -1;
+    if (typeof key === 'number') ordinal = order.ordinalAt(key, budget);
     else ordinal = added?.get(byteString(key)) ?? originals.find(outline.text, key, 0, budget);
     const known = ordinal < 0 ? null : entered.get(ordinal);
     if (known !== undefined) return known ?? undefined;
@@ -160,40 +157,26 @@ export class Draft {
     checkPlace(this.depth + 1, text, budget);
     this.#hold(text.length);
     const contents = this.#enter(budget);
-    const ordinal = contents.ordinalCount;
+    const { order } = contents;
+    const ordinal = order.insert(typeof key === 'number' ? key : order.length, budget);
     let label = BYTES_EMPTY;
     if (typeof key !== 'number') {
       contents.added = (contents.added ?? new Map()).set(byteString(key), ordinal);
       label = new Uint8Array(key.length + 1).fill(COLON);
       label.set(key);
-    } else if (key < contents.length) this.#orderOf(contents, budget).splice(key, 0, ordinal);
-    else contents.order?.push(ordinal);
-    contents.ordinalCount++;
+    }
     this.#adopt(new Draft(text, this.depth + 1), ordinal, label);
-    this.#noteChange(label.length + text.length + Number(contents.length++ > 0));
+    this.#noteChange(label.length + text.length + Number(order.length > 1));
   }
 
   remove(budget: WorkBudget): void {
     this.isRemoved = true;
     const parent = this.#parent;
     if (parent === undefined) return;
-    const contents = parent.#contents!;
-    if (parent.#opening === OPEN_ARRAY) {
-      const order = parent.#orderOf(contents, budget);
-      order.splice(order.indexOf(this.#ordinal), 1);
-    }
-    contents.entered.set(this.#ordinal, null);
-    parent.#noteChange(-this.#label.length - this.bytes - Number(--contents.length > 0));
-  }
-
-  #orderOf(contents: Contents, budget: WorkBudget): number[] {
-    budget.spend(contents.length);
-    if (contents.order !== undefined) return contents.order;
-    const order = new Array<number>(contents.length);
-    for (let at = 0; at < order.length; at++) order[at] = at;
-    this.#hold(order.length * memory.child);
-    contents.order = order;
-    return order;
+    const { order, entered } = parent.#contents!;
+    order.remove(this.#ordinal, budget);
+    entered.set(this.#ordinal, null);
+    parent.#noteChange(-this.#label.length - this.bytes - Number(order.length > 0));
   }
 
   /** Call it on a document after each operation. Its children must no longer be used. @throws JsonError if it has become too large */
@@ -223,27 +206,19 @@ export class Draft {
       return;
     }
     const { text } = this.#outline;
-    const { originals, entered, order, ordinalCount } = this.#contents;
-    const count = order?.length ?? ordinalCount;
-    budget.spend(count);
+    const { originals, entered, order } = this.#contents;
+    budget.spend(entered.size * writtenChildUnits);
     out.u8(this.#opening);
     const first = out.length;
-    for (let at = 0; at < count; at++) {
-      const ordinal = order?.[at] ?? at;
-      const child = entered.get(ordinal);
-      if (child === null) continue;
+    order.forEachRun(entered.keys(), (from, to) => {
       if (out.length > first) out.u8(COMMA);
-      if (child !== undefined) {
+      const child = entered.get(from);
+      if (!child) out.raw(text.subarray(originals.startOf(from), originals.endOf(to - 1)));
+      else {
         out.raw(child.#label);
         child.#write(out, budget);
-        continue;
       }
-      // Adjacent children that have not been entered are copied together.
-      let last = ordinal;
-      for (; at + 1 < count && (order?.[at + 1] ?? at + 1) === last + 1 && !entered.has(last + 1); at++)
-        last++;
-      out.raw(text.subarray(originals.startOf(ordinal), originals.endOf(last)));
-    }
+    });
     out.u8(text[originals.end]!);
   }
 }
