@@ -10,10 +10,12 @@ import { byteString } from '../../src/base/bytes.ts';
 import { Prng } from '../../src/base/prng.ts';
 import type { RequestOptions } from '../../src/node/api/api.ts';
 import { ErrorReply } from '../../src/resp/value.ts';
+import { databaseOf } from '../../src/ring/databases.ts';
 import { isFeedRowKey } from '../../src/rows/feed-rows.ts';
-import { isHeadKey, isRowKey, rowKeyElement } from '../../src/rows/key.ts';
+import { isHeadKey, isRowKey, rowKeyElement, rowKeyUserKey } from '../../src/rows/key.ts';
 import { seriesOf } from '../../src/rows/part.ts';
 import {
+  compareRowTimestamp,
   compareTimestamps,
   isRowIntact,
   isRowLive,
@@ -31,6 +33,7 @@ import type { Finding } from '../oracles/oracle.ts';
 import { hasQuorumOverlap, isLinearizablePlan, type Plan } from '../plans/plan.ts';
 import { slowdownOf } from '../plans/plan-types.ts';
 import type { Cluster, Machine } from '../world/cluster.ts';
+import { flushMarkOn } from '../world/inspection.ts';
 import { type CommandLine, type Reply, sendPipeline } from '../world/resp.ts';
 import type { Micros, Schedule } from '../world/schedule.ts';
 import type { Trace } from '../world/trace.ts';
@@ -282,7 +285,7 @@ export class Eviction {
         }),
       );
     }
-    this.#awaitAbandonedParts();
+    this.#awaitGarbage();
     const sizeFindings = this.#cluster.present.flatMap((machine) => this.#checkSize(machine));
     return [...this.#findings.map((text) => ({ oracle: 'eviction', text })), ...sizeFindings];
   }
@@ -296,13 +299,13 @@ export class Eviction {
   }
 
   /**
-   * Parts that no live head row names do not count towards the limit, and stay until the horizon passes them. So the writes since
-   * `settle` can take a disk above the limit without any eviction. Waits only while such parts explain a node's whole excess.
+   * Flushed rows, and parts that no live head row names, do not count towards the limit, and stay for a while. So the writes since
+   * `settle` can take a disk above the limit without any eviction. Waits only while such rows explain a node's whole excess.
    */
-  #awaitAbandonedParts(): void {
+  #awaitGarbage(): void {
     const isExplained = ({ disk, clock }: Machine): boolean => {
       const excess = storedBytesOn(disk) - this.#storedBytesMax;
-      return excess > 0 && excess <= abandonedBytesOn(disk, clock.wall());
+      return excess > 0 && excess <= garbageBytesOn(disk, clock.wall());
     };
     const patienceMs = slowdownOf(this.#plan) * settlePatienceMs;
     for (let ms = 0; ms < patienceMs && this.#cluster.present.some(isExplained); ms += 100)
@@ -352,7 +355,7 @@ export class Eviction {
     // The burst fills the WAL files. On a slow disk, a write batch can then wait over a second for a memtable flush and
     // value-log garbage collection, and no eviction is stored meanwhile. That time is granted again, once.
     if (present.some((each) => sizeOf(each) > this.#storedBytesMax)) this.#awaitLimit(sizeOf, stalledMs);
-    this.#awaitAbandonedParts();
+    this.#awaitGarbage();
     return present.flatMap((each) => this.#checkLimit(each, storedBytesOn(each.disk)));
   }
 
@@ -390,17 +393,21 @@ export class Eviction {
   }
 }
 
-/** Returns the bytes of the parts that the head row on the same disk does not name, or whose collection has expired. */
-function abandonedBytesOn(disk: Machine['disk'], wall: number): number {
+/** Returns the bytes of flushed rows, and of the parts that the head row on the same disk does not name, or whose collection has expired. */
+function garbageBytesOn(disk: Machine['disk'], wall: number): number {
   let bytes = 0;
   for (const [key, row] of disk.entries()) {
-    if (!isRowKey(key) || isHeadKey(key) || isTombstone(row)) continue;
-    const element = rowKeyElement(key);
-    const head = disk.peek(key.slice(0, -element.length));
-    if (!isRowLive(head, wall) || !seriesNamedBy(head).includes(seriesOf(element)))
-      bytes += key.length + row.length;
+    if (!isRowKey(key) || isTombstone(row) || isFeedRowKey(key)) continue;
+    const isFlushed = compareRowTimestamp(row, flushMarkOn(disk, databaseOf(rowKeyUserKey(key)))) <= 0;
+    if (isFlushed || (!isHeadKey(key) && isAbandoned(disk, key, wall))) bytes += key.length + row.length;
   }
   return bytes;
+}
+
+function isAbandoned(disk: Machine['disk'], part: string, wall: number): boolean {
+  const element = rowKeyElement(part);
+  const head = disk.peek(part.slice(0, -element.length));
+  return !isRowLive(head, wall) || !seriesNamedBy(head).includes(seriesOf(element));
 }
 
 function storedBytesOn(disk: Machine['disk']): number {
