@@ -13,6 +13,7 @@
 
 import { Prng } from '../../src/base/prng.ts';
 import { NODE_LIMITS_DEFAULT } from '../../src/node/api/options.ts';
+import { INTER_SITE_TRIPS } from '../../src/node/execution/admission/admission.ts';
 import { slotOf, WIDE_SLOT } from '../../src/ring/slots.ts';
 import type { Topology } from '../../src/topology/topology.ts';
 import type { Coverage } from '../monitors/coverage.ts';
@@ -70,12 +71,14 @@ export function checkPartialOutage(client: Client, plan: Plan, coverage: Coverag
     replicaSetsOf(plan, topology, origin, slot).every(
       (replicas) => live.filter(({ id }) => replicas.includes(id)).length >= quorumOf(plan, replicas.length),
     );
-  const stalls = watchStalls(client, survivors, failsAtMs + graceMs);
+  // Between sites, a node extends the default deadline by this much, but not a deadline that the client has chosen.
+  const timeoutMs = DEFAULT_TIMEOUT_MS + INTER_SITE_TRIPS * (plan.sites?.roundTripMs ?? 0);
+  const stalls = watchStalls(client, survivors, failsAtMs + graceMs, afterMs + timeoutMs);
   const required: { readonly call: Call; readonly origin: Machine; readonly slots: number[] }[] = [];
   const send = (isLate: boolean, key = random.chance(0.25) ? lostKey : random.pick(keys)): void => {
     const commands = random.pick(requestsOn)(key, random.pick(keys.filter((other) => other !== key)));
     const origin = random.pick(survivors);
-    const call = client.send(origin, commands, DEFAULT_TIMEOUT_MS);
+    const call = client.send(origin, commands, timeoutMs);
     if (!isLate) return;
     const slots = keys.filter((each) => commands.flat().includes(each)).map((each) => slotOf(each));
     const isAtomic = slots.length > 1 && plan.isSplit !== true;
@@ -123,7 +126,12 @@ interface Stall {
 }
 
 /** Returns a list that receives the stalls during the requests which are sent from `fromMs` on. */
-function watchStalls(client: Client, machines: readonly Machine[], fromMs: number): readonly Stall[] {
+function watchStalls(
+  client: Client,
+  machines: readonly Machine[],
+  fromMs: number,
+  forMs: number,
+): readonly Stall[] {
   const stalls: Stall[] = [];
   const poll = (): void => {
     const at = client.schedule.now;
@@ -131,7 +139,7 @@ function watchStalls(client: Client, machines: readonly Machine[], fromMs: numbe
       if (at - (machine.writingSince ?? at) > NODE_LIMITS_DEFAULT.silenceMaxMs * 1000)
         stalls.push({ machine, at });
   };
-  for (let ms = 0; ms < afterMs + DEFAULT_TIMEOUT_MS; ms += 100) client.at(fromMs + ms, poll);
+  for (let ms = 0; ms < forMs; ms += 100) client.at(fromMs + ms, poll);
   return stalls;
 }
 
