@@ -70,8 +70,8 @@ export interface RequestOptions {
   /** The read-only update of one key probably needs only its row, so the origin tries its own replica before the leader. */
   readonly prefersReplica?: boolean;
   /**
-   * The update fails instead of going on without a majority. It may repeat a request that another node received,
-   * whose idempotency record only a majority is certain to hold.
+   * The update fails instead of going on without a majority, or in another site. It may repeat a request that another node received,
+   * whose idempotency record only a majority in its own site is certain to hold.
    */
   readonly needsMajority?: boolean;
   /** A write will derive from the read, so under a logged policy it fails unless a replica of the key answers. */

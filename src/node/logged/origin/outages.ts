@@ -72,7 +72,7 @@ export class Outages {
     // A leader may have executed the request. If it left the log, it could be executed twice.
     if (request.needsReceipt) return;
     const outage = this.find(request, this.#groupsNeededBy(request), now);
-    const otherSite = outage && this.#otherSiteFor(request);
+    const otherSite = request.options.needsMajority ? undefined : outage && this.#otherSiteFor(request);
     const requestClass = classOf(request, otherSite !== undefined);
     const decision = this.decide(request, requestClass, outage, now);
     if (outage !== undefined && requestClass === 'dependent' && !this.#isCutOff(request))

@@ -168,6 +168,15 @@ describe('a key with a home', () => {
     assert.equal(cluster.ask('n4', 'INCR only:n'), ':1');
   });
 
+  it('is not taken over for a retry, because only its home may have the record of the first attempt', () => {
+    const cluster = new AvailableSites();
+    const once = (id: string, attempt: string) => `DURE.ONCE ${id} 1700000000000000 ${attempt} INCR job:n`;
+    cluster.isolateSite(us);
+    assert.equal(cluster.ask('n4', once('a', 'FIRST')), ':1');
+    assert.match(cluster.ask('n1', once('a', 'RETRY')), /^-TRYAGAIN/);
+    assert.equal(cluster.ask('n1', once('b', 'FIRST')), ':1');
+  });
+
   it('counts a read in the local site as a fallback, also with one replica in each site', () => {
     const cluster = new AvailableSites('eu us', { replicas: 1, rules: [] });
     cluster.ask('n1', 'DURE.POLICY SET job: PA/EC HOME=us');
