@@ -510,6 +510,7 @@ export class FakeNode implements NodeApi {
       },
       read,
       open,
+      takeTurn: () => true,
     };
     const table = new Policies(new PolicyTable(this.policy, [], 3));
     const operation = updateOperation(key, this.policy, '', [], {});
