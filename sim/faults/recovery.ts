@@ -19,6 +19,7 @@ import {
   inspectFlushMarks,
   inspectHints,
   inspectKeys,
+  inspectOrphans,
   unsettledTopology,
 } from '../world/inspection.ts';
 import type { Micros, Schedule } from '../world/schedule.ts';
@@ -101,13 +102,21 @@ export class Recovery {
       const problems = this.#problems();
       if (problems.length > 0) healthySince = this.#schedule.now;
       else if (this.#schedule.now - healthySince >= stableMs * 1000) return [];
-      if (problems.length > 0 && this.#schedule.now >= deadline)
+      if (problems.length > 0 && this.#isOverdue(problems, deadline, limitMs))
         return [...new Set([...problems, ...this.#unfinished()])].map(
           (problem) => `${limitMs} ms after healing ${problem}`,
         );
       const pauseMs = problems.length > 0 ? pollIntervalMs.unhealthy : pollIntervalMs.healthy;
       this.#schedule.runUntil(this.#schedule.now + pauseMs * 1000);
     }
+  }
+
+  /** The removal of orphaned rows begins only after a topology change has ended, so it has a time limit of its own. */
+  #isOverdue(problems: readonly string[], deadline: Micros, limitMs: number): boolean {
+    const { now } = this.#schedule;
+    if (now < deadline) return false;
+    const orphans = inspectOrphans(this.#cluster);
+    return now >= deadline + limitMs * 1000 || problems.some((problem) => !orphans.includes(problem));
   }
 
   /** Returns the cases where the nodes report `settled` although hints remain or replicas differ. */
