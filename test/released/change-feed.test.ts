@@ -30,7 +30,8 @@ function testCluster(release: Release, stored: FeedCluster): void {
   it('continues the feed from a cursor that the release issued', async () => {
     assert.equal(await nodes.ask('n1', 'JSON.NUMINCRBY', 'catalogue', '$.items[1500].stock', '1'), '[43]');
     const records = await nodes.ask('n2', 'XREAD', 'BLOCK', '30000', 'STREAMS', '__changes__', stored.lastId);
-    assert.match(records, /"name":"JSON.SET","key":"catalogue".*stock\\":43/);
+    const args = ['catalogue', '$["items"][1500]["stock"]', '43'];
+    assert.ok(records.includes(JSON.stringify({ db: 0, name: 'JSON.SET', key: 'catalogue', args })), records);
   });
 }
 
